@@ -1,16 +1,17 @@
-//! Statements laid out for reading.
+//! Pretty-printing of SQL statements for display.
 
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, Tokenizer, Whitespace};
 
-/// Longer statements stay as typed.
+/// Statements longer than this are not reformatted.
 const MAX_BYTES: usize = 4096;
-/// sqlparser tries some nested constructs in two ways, so its time can double with each level.
+/// The parser's recursion limit. sqlparser backtracks on some nested constructs, so its time can double with each
+/// level.
 const MAX_DEPTH: usize = 12;
 
-/// The statements with a line for each clause. They stay as typed if sqlparser cannot read them, or would change more
-/// than white space and the case of words: it drops comments, for one.
+/// Formats the statements with one line per clause. Returns the text unchanged if sqlparser cannot parse it, or would
+/// change more than white space and letter case (for example, it drops comments).
 pub(crate) fn formatted(sql: &str) -> String {
     let attempt = || {
         let parser = Parser::new(&PostgreSqlDialect {}).with_recursion_limit(MAX_DEPTH);

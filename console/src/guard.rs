@@ -1,4 +1,5 @@
-//! What keeps other sites out. `pg_hba.conf` may trust this machine, and with it every page that its browser shows.
+//! Protection against cross-site requests. `pg_hba.conf` may trust local connections, which would otherwise extend that
+//! trust to every web page open in a local browser.
 
 use axum::Extension;
 use axum::extract::Request;
@@ -8,7 +9,8 @@ use axum::response::{IntoResponse, Response};
 use redoubt_wire::Visitor;
 use std::net::IpAddr;
 
-/// Nothing from other hosts, no inline code, no frames, and no way from a string to markup.
+/// The Content Security Policy. It forbids resources from other hosts, inline code, framing, and turning strings into
+/// markup.
 const POLICY: &str = "default-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'";
 
@@ -30,7 +32,8 @@ fn check(visitor: &Visitor, request: &Request) -> Result<(), &'static str> {
     }
     let value = |name| request.headers().get(name)?.to_str().ok();
     let host: Authority = value(header::HOST).and_then(|host| host.parse().ok()).ok_or("Host is missing")?;
-    // Anybody can point a name at this machine. Under TLS the browser has checked the name against the certificate.
+    // Anyone can make a DNS name resolve to this machine (DNS rebinding). With TLS, the browser has checked the name
+    // against the certificate.
     let is_literal =
         host.host() == "localhost" || host.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     if !is_literal && !visitor.is_encrypted() {

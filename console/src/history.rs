@@ -1,8 +1,9 @@
-//! Seven days of a cluster's load, in bounded space (decision 77).
+//! Keeps seven days of a cluster's load history in bounded space (decision 77).
 //!
-//! Each instance has the last minutes of all instances in memory, second by second: readers exchange them with the
-//! writer. The writer adds them to summaries in the volume, which all instances read. So the next writer saves what the
-//! last one had not. Times are seconds since 1970.
+//! Each instance keeps the last few minutes of all instances in memory, as one sample per second. Readers exchange
+//! samples with the writer. The writer adds them to summaries stored in the volume, which all instances read. After a
+//! failover, the new writer can therefore save the samples that the previous one had not saved. Times are seconds
+//! since 1970.
 
 mod events;
 mod report;
@@ -22,43 +23,43 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How long seconds stay in memory.
+/// How long samples stay in memory.
 const RECENT_S: u64 = 7 * 60;
-/// By then a second has reached all instances.
+/// The time after which a sample is assumed to have reached all instances.
 pub const SETTLED_S: u64 = 2;
-/// A message takes no further second beyond this size.
+/// No more samples are added to a [`HistoryUpdate`] once it has reached this size.
 const NEWS_BYTES: usize = 256 << 10;
 
-/// A statement, and the hash of one of its plans or none for its own text.
+/// Identifies a stored text: a statement and the hash of one of its plans, or `None` for the statement's SQL text.
 pub type TextKey = (StatementKey, Option<u32>);
 
-/// An instance's name and the time of its start.
+/// The instance that produced a sample: its name and start time.
 pub type Source = (String, u64);
 
-/// One second of one instance.
+/// One instance's activity during one second.
 #[derive(Serialize, Deserialize)]
 pub struct Second {
-    /// Which second.
+    /// The time of the sample.
     pub at_s: u64,
-    /// Whose.
+    /// The instance that took the sample.
     pub source: Source,
-    /// What happened.
+    /// The activity during this second.
     pub summary: Summary,
-    /// The texts of its statements and plans, unless a second of the last minute has them.
+    /// The texts of the sample's statements and plans, except those already included in a sample of the last minute.
     pub texts: Vec<(TextKey, String)>,
 }
 
-/// What a reader tells the writer, and the answer.
+/// The message that a reader and the writer exchange, in both directions, to synchronize their recent history.
 #[derive(Default, Serialize, Deserialize)]
 pub struct News {
-    /// The last second that the sender has of each source.
+    /// For each source, the time of the newest sample that the sender has.
     known: Vec<(Source, u64)>,
-    /// Each is a [`Second`] in JSON. One that the recipient cannot read is left out.
+    /// [`SecondSample`]s, each encoded as JSON. The recipient skips any that it cannot parse.
     seconds: Vec<String>,
-    /// Of the sender's recent events. Release 0.5.0 has none.
+    /// A digest of the sender's recent events. Release 0.5.0 does not send it.
     #[serde(default)]
     events_digest: Option<u64>,
-    /// All of those in JSON, if the recipient's digest was another.
+    /// All of the sender's recent events as JSON, if the recipient's digest differed. Otherwise empty.
     #[serde(default)]
     events: Vec<String>,
 }
@@ -67,29 +68,30 @@ pub struct News {
 pub struct History {
     recent: Mutex<BTreeMap<(u64, Source), Arc<Second>>>,
     pages: Box<dyn Pages>,
-    /// They travel with the seconds, and have pages of their own.
+    /// Cluster events. They are exchanged together with the samples, but stored in separate pages.
     pub events: EventLog,
 }
 
-/// The clock, in seconds since 1970.
+/// Returns the current time in seconds since 1970.
 pub fn now_s() -> u64 {
     std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs())
 }
 
 impl History {
-    /// Reads and writes nothing yet.
+    /// Creates the history without doing any I/O.
     pub fn new(pages: Box<dyn Pages>, events: EventLog) -> Self {
         Self { recent: Mutex::default(), pages, events }
     }
 
-    /// Adds this instance's newest second. Forgets old ones, and those of a clock that was set back since.
+    /// Adds this instance's newest sample. Removes old samples, and samples that lie far in the future because the
+    /// clock was set back.
     pub fn record(&self, second: Second) {
         let mut recent = self.recent.lock();
         recent.retain(|(at_s, _), _| at_s.abs_diff(second.at_s) <= RECENT_S);
         recent.insert((second.at_s, second.source.clone()), Arc::new(second));
     }
 
-    /// Takes in what another instance has sent.
+    /// Merges the samples and events that another instance has sent.
     pub fn receive(&self, news: &News, now_s: u64) {
         self.events.receive(&news.events);
         let seconds = news.seconds.iter().flat_map(|json| serde_json::from_str::<Second>(json));
@@ -99,7 +101,7 @@ impl History {
         recent.retain(|(at_s, _), _| at_s.abs_diff(now_s) <= RECENT_S);
     }
 
-    /// What the sender of `theirs` lacks, oldest first.
+    /// Builds an update with the samples (oldest first) and events that the sender of `theirs` lacks.
     pub fn news_for(&self, theirs: &News) -> News {
         let digest = self.events.digest();
         let lacks_events = theirs.events_digest.is_some_and(|theirs| theirs != digest);
@@ -118,7 +120,7 @@ impl History {
         News { known, seconds, events_digest: Some(digest), events }
     }
 
-    /// Oldest first.
+    /// Returns the samples in memory, oldest first.
     fn recent(&self) -> Vec<Arc<Second>> {
         self.recent.lock().values().cloned().collect()
     }

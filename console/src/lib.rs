@@ -1,7 +1,8 @@
-//! The web console: static pages, and one endpoint that they ask. `docs/monitoring.md` says what users see.
+//! The web console: static pages and the single API endpoint that they call. `docs/monitoring.md` describes it for
+//! users.
 //!
-//! Each question is answered in a new session of the role that has logged in, so SQL decides what it may see and do.
-//! The login travels in a header, not a cookie: browsers send cookies to every port of a host.
+//! Each request runs in a new session of the logged-in role, so SQL privileges decide what it may see and do. The login
+//! token is sent in a header, not a cookie, because browsers send cookies to every port of a host.
 
 mod format;
 mod guard;
@@ -19,12 +20,12 @@ use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
 
-/// What the router answers at the writer's console while there is no writer.
+/// The HTTP response that the router sends on the writer's console address while there is no writer.
 pub const UNAVAILABLE: &str = "HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-type: text/plain\r\n\
                                content-length: 19\r\n\r\nThere is no writer.";
 
 const MAX_REQUEST_BYTES: usize = 8 << 10;
-/// Questions that are answered at once, each with a thread and a connection slot.
+/// The maximum number of concurrent requests. Each uses a thread and a connection slot.
 const MAX_SESSIONS: usize = 4;
 
 const FILES: &[(&str, &str, &str)] = &[
@@ -44,7 +45,8 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/uplot/LICENSE", "text/plain", include_str!("../web/uplot/LICENSE")),
 ];
 
-/// What is asked of the cluster, not of SQL. The answers are the JSON of `redoubt ctl`.
+/// A cluster management request, as opposed to one that SQL can serve. The response is the JSON output of `redoubt
+/// ctl`.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 pub enum Operation {
@@ -59,12 +61,12 @@ pub enum Operation {
     },
     /// `ctl snapshot create`.
     Snapshot {
-        /// Its name.
+        /// The snapshot's name.
         name: String,
     },
     /// `ctl clone`.
     Clone {
-        /// Its data directory.
+        /// The clone's data directory.
         directory: String,
     },
 }
@@ -74,7 +76,7 @@ type Refusal = (StatusCode, String);
 
 enum Answer {
     Done(Value),
-    /// The role may ask for this, and it has yet to be carried out.
+    /// The role is allowed to run this operation, which the caller must still carry out.
     Permitted(Operation),
 }
 
@@ -86,7 +88,7 @@ struct Console {
     turns: Arc<Semaphore>,
 }
 
-/// The console of one instance. `operate` may block.
+/// Returns the HTTP routes of one instance's console. `operate` carries out cluster operations, and may block.
 pub fn routes(
     host: Host,
     history: Arc<history::History>,
@@ -127,7 +129,8 @@ async fn answer(
         Answer::Done(value) => return Ok(Json(value)),
         Answer::Permitted(operation) => operation,
     };
-    // A server that stops waits for its runtime's blocking tasks, and a failover waits for this server to stop.
+    // The operation gets its own thread: a stopping server waits for its runtime's blocking tasks, and a failover waits
+    // for this server to stop.
     let (done, outcome) = oneshot::channel();
     let run = move || {
         let _turn = turn;

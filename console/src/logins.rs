@@ -1,4 +1,4 @@
-//! Who has logged in. No password is kept.
+//! The console's active logins. Passwords are not stored.
 
 use parking_lot::Mutex;
 use redoubt_wire::Credential;
@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 const LIFETIME: Duration = Duration::from_secs(8 * 3600);
-/// One more ends the role's oldest.
+/// The maximum number of logins per role. A further login ends the role's oldest one.
 const MAX_PER_ROLE: usize = 32;
 
 #[derive(Clone)]
@@ -17,7 +17,7 @@ pub(crate) struct Login {
     pub since: Instant,
 }
 
-/// By ticket.
+/// The active logins, keyed by login token.
 #[derive(Default)]
 pub(crate) struct Logins(Mutex<HashMap<String, Login>>);
 

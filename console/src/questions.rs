@@ -1,4 +1,4 @@
-//! What the pages ask, and the SQL that answers.
+//! The console's API requests, and the SQL queries that serve them.
 
 use crate::history::{Dimension, Period, StatementKey, TopSql, Viewer, now_s};
 use crate::logins::Login;
@@ -10,7 +10,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::time::Instant;
 
-/// A database's owner must not get to choose the functions that a superuser's console calls.
+/// The settings of console sessions. `search_path` is fixed so that a database's owner cannot choose which functions a
+/// superuser's console calls.
 const SETTINGS: &[(&str, &str)] = &[
     ("application_name", "console"),
     ("search_path", "pg_catalog"),
@@ -23,12 +24,12 @@ const ABOUT: &str = "
         current_setting('is_superuser')::bool AS may_operate, pg_has_role('pg_monitor', 'USAGE') AS may_monitor,
         current_setting('archive_mode') <> 'off' AS archives, current_database() AS database";
 
-/// A column of [`ABOUT`], and who has that right.
+/// A privilege: the column of [`ABOUT`] that tests for it, and a description of who has it, for error messages.
 type Right = (&'static str, &'static str);
 const MONITOR: Right = ("may_monitor", "a member of pg_monitor");
 const OPERATOR: Right = ("may_operate", "a superuser");
 
-/// The rule is that of `pg_stat_activity`.
+/// Selects the roles whose statements the current user may see, by the same rule as `pg_stat_activity`.
 const VIEWER: &str = "
     SELECT sees_all, (SELECT json_object_agg(oid, datname) FROM pg_database) AS databases,
         (SELECT json_object_agg(oid, rolname) FROM pg_roles WHERE sees_all OR pg_has_role(oid, 'USAGE')) AS roles
@@ -56,7 +57,8 @@ const SESSIONS: &str = "
     FROM pg_stat_activity LEFT JOIN redoubt_session_memory() USING (pid)
     WHERE pid <> pg_backend_pid() ORDER BY xact_start, pid";
 
-/// The session may have gone on to another statement while the user was asked.
+/// Cancels a statement. It matches on `query_start` because the session may have started another statement while the
+/// user was confirming.
 const CANCEL: &str =
     "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = $1 AND query_start = $2";
 

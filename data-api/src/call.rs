@@ -1,4 +1,4 @@
-//! A request's body, and its parameters as the extended protocol takes them.
+//! Parses a request body, and converts its parameters to the form used by the extended query protocol.
 
 use crate::fault::{Fault, Kind};
 use redoubt_functions::{Oid, types};
@@ -11,7 +11,8 @@ const MAX_SQL_CHARS: usize = 65_536;
 
 pub(crate) type Bound = Vec<(Oid, Option<String>)>;
 
-/// The members of all five operations. The port names the cluster and the key the role, so the two ARNs are not read.
+/// A request body, with the fields of all five operations. The two ARNs are ignored, because the port identifies the
+/// cluster and the access key identifies the role.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Call {
@@ -80,7 +81,8 @@ enum Field {
     IsNull(bool),
     BooleanValue(bool),
     LongValue(i64),
-    /// As it was written: the engine's parser rounds correctly. NaN and the infinities are strings.
+    /// The number's original text, left for the engine to parse because its parser rounds correctly. NaN and the
+    /// infinities are strings.
     DoubleValue(Box<serde_json::value::RawValue>),
     StringValue(String),
     BlobValue(String),
@@ -105,8 +107,9 @@ impl Call {
         }
     }
 
-    /// The lexer tells a parameter from a cast, a string and a comment. Between brackets `:n` may be a slice's end, and
-    /// is a parameter only if one has that name.
+    /// Rewrites `:name` parameters to `$n`. The SQL lexer distinguishes a parameter from a cast, a string and a
+    /// comment. Inside brackets `:n` may be the upper bound of an array slice, so it is a parameter only if one with
+    /// that name was supplied.
     pub(crate) fn statement(&self) -> Result<Statement, Fault> {
         let text =
             self.sql.as_deref().filter(|sql| sql.chars().count() <= MAX_SQL_CHARS && !sql.contains('\0'));
@@ -131,7 +134,7 @@ impl Call {
                         statement.names.len()
                     });
                     statement.sql += &text[from..token.start];
-                    // A dollar sign would continue a word.
+                    // Without a space, the dollar sign would become part of the preceding identifier.
                     let gap = if statement.sql.ends_with(char::is_alphanumeric) { " " } else { "" };
                     statement.sql += &format!("{gap}${number}");
                     from = next.end;

@@ -1,14 +1,15 @@
-//! Errors under the names and statuses that the SDKs know.
+//! Errors, with the names and HTTP statuses that the AWS SDKs expect.
 
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use redoubt_error::{PgError, code};
 
-/// Marks an error of ours that has passed through a statement.
+/// The routine name that marks a `PgError` as the Data API's own unsupported-result error, raised while a statement was
+/// running.
 pub(crate) const UNSUPPORTED_RESULT: &str = "data_api_result";
 
-/// With `Exception` behind it, the error's name.
+/// The kind of an error. The variant's name followed by `Exception` is the error type sent to the client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     AccessDenied,
@@ -33,7 +34,8 @@ impl Kind {
 }
 
 impl Fault {
-    /// Only for failures before a statement has run: the SDKs send the request again.
+    /// Logs `error` and returns an internal server error. Use it only before a statement has run, because the SDKs
+    /// retry the request.
     pub(crate) fn internal(error: impl std::fmt::Display) -> Fault {
         tracing::error!(%error, "a call of the Data API has failed");
         Kind::InternalServerError.with("see the server's log")

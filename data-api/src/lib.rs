@@ -1,7 +1,7 @@
-//! Aurora's Data API: SQL in signed HTTP requests. `docs/data-api.md` says what callers see.
+//! Aurora's Data API: SQL in signed HTTP requests. `docs/data-api.md` describes it for users.
 //!
-//! A request is verified (`signature`), read (`call`), and given to the thread of a session (`sessions`), which lives for
-//! one call or one transaction. `results` writes the rows.
+//! A request is verified (`signature`), parsed (`call`), and passed to a session's thread (`sessions`), which lives for
+//! one call or one transaction. `results` encodes the rows.
 
 mod call;
 mod fault;
@@ -25,19 +25,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// The whole answer to a caller for whom there is no writer.
+/// The complete HTTP response sent to callers while there is no writer.
 pub const UNAVAILABLE: &str = "HTTP/1.1 504 Gateway Timeout\r\nx-amzn-errortype: DatabaseUnavailableException\r\n\
                                connection: close\r\ncontent-length: 2\r\n\r\n{}";
 
 const MAX_REQUEST_BYTES: usize = 4 << 20;
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 
-/// What an access key id stands for.
+/// The role and secret that belong to an access key ID.
 #[derive(Serialize, Deserialize)]
 pub struct AccessKey {
-    /// The role that its statements run as.
+    /// The role that statements run as.
     pub role: String,
-    /// What its requests are signed with.
+    /// The secret that requests are signed with.
     pub secret: String,
 }
 
@@ -49,7 +49,7 @@ struct Api {
     find_key: Arc<FindKey>,
 }
 
-/// The five operations. `find_key` looks an access key id up, and may block.
+/// Returns the HTTP routes of the five operations. `find_key` looks up an access key ID, and may block.
 pub fn routes(
     host: Host,
     find_key: impl Fn(&str) -> Result<Option<AccessKey>, String> + Send + Sync + 'static,
@@ -67,7 +67,7 @@ async fn answer(
     let (head, mut body) = request.into_parts();
     let verified = api.verify(&head, &mut body, visitor).await;
     if verified.is_err() {
-        // A client that is still sending would see a reset instead of the refusal.
+        // Drain the body. Otherwise a client that is still sending would see a connection reset instead of the error.
         tokio::spawn(timeout(BODY_PATIENCE, async move { while let Some(Ok(_)) = body.frame().await {} }));
     }
     let (caller, call) = verified?;

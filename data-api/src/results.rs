@@ -1,4 +1,4 @@
-//! Running statements, and their rows as the Data API writes them.
+//! Executes statements and encodes their rows in the Data API's format.
 
 use crate::call::{Bound, Call, DecimalAs, LongAs, RecordsAs, ResultOptions};
 use crate::fault::UNSUPPORTED_RESULT;
@@ -68,7 +68,8 @@ pub(crate) fn execute(
     Ok(answer)
 }
 
-/// The first row of each RETURNING stands for the generated fields.
+/// Executes a statement once per parameter set. The first RETURNING row of each execution is reported as its generated
+/// fields.
 pub(crate) fn execute_batch(
     direct: &mut DirectSession,
     sql: &str,
@@ -90,13 +91,14 @@ pub(crate) fn execute_batch(
     Ok(json!({ "updateResults": results }))
 }
 
-/// Fails the statement, so that nothing commits whose result is refused.
+/// Returns an unsupported-result error. It fails the statement, so that a statement whose result cannot be returned
+/// does not commit.
 fn unsupported(message: &str) -> PgError {
     PgError::new(code::PROGRAM_LIMIT_EXCEEDED, message).routine(UNSUPPORTED_RESULT)
 }
 
 struct Field {
-    /// Of an array, that of its elements.
+    /// The value's Data API type. For an array, the type of its elements.
     kind: &'static str,
     value: Value,
 }
@@ -114,7 +116,7 @@ impl Field {
 #[derive(Default)]
 struct Writer {
     options: ResultOptions,
-    /// About what the rows so far would take in PostgreSQL's protocol.
+    /// The approximate size of the rows so far in PostgreSQL's wire protocol.
     bytes: usize,
 }
 
@@ -198,7 +200,7 @@ impl Writer {
     }
 }
 
-/// The number in `java.sql.Types`, and the precision where the type has a fixed one.
+/// Returns the type's code in `java.sql.Types`, and its precision if that is fixed.
 fn jdbc_type(type_oid: Oid) -> (i32, i32) {
     match type_oid {
         types::BOOL => (-7, 1),

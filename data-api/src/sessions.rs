@@ -1,4 +1,5 @@
-//! A thread for each session. No session serves two transactions, so nothing of one caller is left for the next.
+//! Data API sessions, each on its own thread. A session serves at most one transaction, so no state leaks from one
+//! caller to the next.
 
 use crate::call::Call;
 use crate::fault::{Fault, Kind};
@@ -14,7 +15,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{timeout, timeout_at};
 
 const MAX_TRANSACTION: Duration = Duration::from_secs(24 * 3600);
-/// A cancel that arrives between two statements is forgotten, so it is repeated.
+/// The interval at which a cancel request is repeated, because one that arrives between two statements is ignored.
 const CANCEL_EVERY: Duration = Duration::from_millis(50);
 
 pub(crate) struct Caller {
@@ -27,7 +28,7 @@ pub(crate) struct Sessions {
     transactions: Mutex<HashMap<String, Arc<Handle>>>,
 }
 
-/// The way to a session's thread, which ends with it.
+/// A handle to a session's thread. The thread ends when the handle is dropped.
 pub(crate) struct Handle {
     id: String,
     role: String,
@@ -38,13 +39,13 @@ pub(crate) struct Handle {
 }
 
 enum Event {
-    /// Says whether the session can go on.
+    /// Work to run in the session. It returns whether the session is still usable.
     Job(Box<dyn FnOnce(&mut DirectSession) -> bool + Send>),
     Interrupted,
     Dropped,
 }
 
-/// When a call has to give up.
+/// The time at which a call times out.
 #[derive(Clone, Copy)]
 pub(crate) struct Deadline(Instant);
 
@@ -168,7 +169,8 @@ impl Handle {
         self.run(false, move |direct, _| Ok(direct.execute(sql, &[], &mut |_, _, _| Ok(()))?.tag)).await
     }
 
-    /// Runs one call. At its timeout it is cancelled, unless it `goes_on`; one that commits all the same says so.
+    /// Runs one call. At its timeout the call is cancelled, unless `continue_after_timeout` is set. A call that commits
+    /// despite the cancel request reports success.
     pub(crate) async fn run<T: Send + 'static>(
         self: Arc<Self>,
         goes_on: bool,
@@ -186,12 +188,13 @@ impl Handle {
         let job = move |direct: &mut DirectSession| {
             let result = direct.exchange(|direct| call(direct, deadline));
             let is_fatal = result.as_ref().is_err_and(|error| error.fields().severity >= Severity::Fatal);
-            // The turn ends with the last cancel, or here if nobody waits.
+            // The permit is sent with the result, so it is released after the last cancel request, or here if nobody is
+            // waiting.
             drop(tell.send((result, turn)));
             !is_fatal
         };
         self.jobs.send(Event::Job(Box::new(job))).map_err(|_| not_found())?;
-        // A task of its own: the timeout holds even if the caller has gone.
+        // This is a separate task so that the timeout applies even if the caller has disconnected.
         let watch = tokio::spawn(async move {
             let mut ended = timeout_at(deadline.0.into(), &mut done).await;
             while ended.is_err() && !goes_on {

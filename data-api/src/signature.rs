@@ -1,4 +1,4 @@
-//! Signature Version 4, in the `Authorization` header.
+//! Verification of AWS Signature Version 4 in the `Authorization` header.
 
 use crate::fault::{Fault, Kind};
 use axum::http::request::Parts;
@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const MAX_SKEW_S: i64 = 300;
 
-/// What a request claims.
+/// The signature fields of a request, not yet verified.
 pub(crate) struct Signature<'a> {
     pub key_id: &'a str,
     /// `DAY/REGION/rds-data/aws4_request`.
@@ -21,7 +21,7 @@ pub(crate) struct Signature<'a> {
 }
 
 impl<'a> Signature<'a> {
-    /// Checks all that needs neither the key nor the body.
+    /// Parses the signature, and performs all checks that need neither the key nor the body.
     pub(crate) fn parse(head: &'a Parts) -> Result<Self, Fault> {
         let incomplete = || {
             Kind::IncompleteSignature
@@ -62,7 +62,8 @@ impl<'a> Signature<'a> {
         })
     }
 
-    /// No operation has a query string, or a path that needs escaping.
+    /// Verifies the signature. The path and query are not canonicalized, because no operation has a query string or a
+    /// path that needs escaping.
     pub(crate) fn check(&self, secret: &str, head: &Parts, body: &[u8]) -> Result<(), Fault> {
         let mut request =
             format!("{}\n{}\n{}\n", head.method, head.uri.path(), head.uri.query().unwrap_or_default());

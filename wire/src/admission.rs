@@ -1,22 +1,23 @@
-//! Admission control. A statement that waits for a lock keeps its thread and its other locks. So while many wait,
-//! sessions that are likely to join them queue before their next transaction, where they hold neither.
+//! Admission control. A statement that waits for a lock keeps its thread and its other locks. So while many statements
+//! are waiting, sessions that are likely to wait too are queued before their next transaction, when they hold neither.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// So many waits for locks are enough to keep a core busy.
+/// The number of lock waits allowed per worker slot, which is enough to keep a core busy.
 const WAITS_PER_SEAT: usize = 16;
-/// How often the head of the queue looks at their number.
+/// How often the session at the head of the queue checks the number of lock waits.
 const TICK: Duration = Duration::from_millis(1);
-/// After so many it passes anyway: sessions that never queue can keep the number up for ever.
+/// After this many ticks the head of the queue is admitted anyway, because sessions that never queue could keep the
+/// number of lock waits high forever.
 const MAX_TICKS: usize = 8;
 
-/// The queue of one server.
+/// A server's admission queue.
 #[derive(Default)]
 pub(crate) struct Admission {
     max_waits: AtomicUsize,
-    /// How many may still pass in this tick. The mutex is fair, and its waiters are the queue.
+    /// How many more sessions may be admitted in this tick. The mutex is fair, so its waiters form the queue.
     credit: Mutex<usize>,
 }
 
@@ -37,7 +38,8 @@ impl Admission {
         while *credit == 0 && ticks < MAX_TICKS {
             ticks += 1;
             tokio::time::sleep(TICK).await;
-            // Not all at once: those admitted reach their locks only some round trips later.
+            // Admit only half of the free capacity, because admitted sessions reach their locks only some round trips
+            // later.
             *credit = self.room(waits()).div_ceil(2);
         }
         *credit = credit.saturating_sub(1);

@@ -8,13 +8,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
-/// Connections that the kernel keeps until they are accepted.
+/// The listen backlog: how many connections the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
 /// See [`crate::Listeners::inherit`].
 pub(crate) static INHERITED: Mutex<Vec<Socket>> = Mutex::new(Vec::new());
 
-/// The name of a Unix-domain socket, which is removed when this is dropped.
+/// The path of a Unix-domain socket, which is removed when this is dropped.
 pub struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
@@ -27,7 +27,7 @@ impl Drop for SocketFile {
 
 type Sockets = (Vec<TcpListener>, Vec<(UnixListener, SocketFile)>);
 
-/// Binds every address and `.s.PGSQL.<port>` in every directory. The sockets do not block.
+/// Binds every address, and `.s.PGSQL.<port>` in every directory. The sockets are non-blocking.
 pub fn bind_sockets(addresses: &[IpAddr], directories: &[PathBuf], port: u16) -> io::Result<Sockets> {
     let refused = |place: &dyn std::fmt::Display, error: io::Error| {
         io::Error::new(error.kind(), format!("cannot listen on {place}: {error}"))
@@ -51,7 +51,7 @@ fn bind_tcp(address: SocketAddr, has_ipv4: bool) -> io::Result<TcpListener> {
         return Ok(socket.into());
     }
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
-    // Otherwise `::` takes the port of IPv4 too.
+    // Otherwise `::` would also bind the IPv4 port.
     if address.is_ipv6() && has_ipv4 {
         socket.set_only_v6(true)?;
     }
@@ -73,7 +73,7 @@ fn bind_unix(path: &Path) -> io::Result<UnixListener> {
         _ => {}
     }
     let listener = UnixListener::bind(path)?;
-    // As PostgreSQL's default unix_socket_permissions; pg_hba.conf decides who gets in.
+    // This is PostgreSQL's default unix_socket_permissions. pg_hba.conf controls access.
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o777))?;
     listener.set_nonblocking(true)?;
     Ok(listener)

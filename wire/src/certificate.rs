@@ -1,4 +1,4 @@
-//! The names in a client's certificate, which the handshake has verified.
+//! Reads the names in a client's certificate, which the TLS handshake has already verified.
 
 mod extensions;
 
@@ -10,16 +10,18 @@ use x509_cert::der::{Decode, Tag, Tagged};
 
 const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::TeletexString, Tag::Ia5String];
 
-/// Without RFC 5280's limits, such as that on serial numbers: the handshake decides what is valid.
+/// Parses a certificate without enforcing RFC 5280's limits, such as the one on serial numbers. The handshake decides
+/// what is valid.
 pub(crate) fn parse(certificate: &[u8]) -> Option<CertificateInner<Raw>> {
     CertificateInner::from_der(certificate).ok()
 }
 
-/// A distinguished name: its parts, the widest first, each with its attributes.
+/// A distinguished name: its components, most general first, each with its attributes.
 #[derive(Clone)]
 pub(crate) struct Name(Vec<Vec<(String, String)>>);
 
-/// Subject and issuer. A certificate whose names are not text counts as none.
+/// Returns the subject and the issuer. Returns `None` if the names are not text, which is treated as having no
+/// certificate.
 pub(crate) fn names(certificate: &CertificateDer<'_>) -> Option<[Name; 2]> {
     let parsed = parse(certificate)?;
     Some([Name::of(parsed.tbs_certificate().subject())?, Name::of(parsed.tbs_certificate().issuer())?])
@@ -48,12 +50,12 @@ impl Name {
         self.0.concat()
     }
 
-    /// As `pg_stat_ssl` shows it.
+    /// Formats the name as `pg_stat_ssl` shows it.
     pub(crate) fn with_slashes(&self) -> String {
         self.0.iter().flatten().map(|(label, value)| format!("/{label}={value}")).collect()
     }
 
-    /// By RFC 2253, as `clientname=DN` compares it.
+    /// Formats the name according to RFC 2253, which is the form that `clientname=DN` compares.
     pub(crate) fn with_commas(&self) -> String {
         let attribute = |(label, value): &(String, String)| format!("{label}={}", escaped(value));
         let parts =

@@ -1,9 +1,9 @@
-//! One client's connection: everything that has arrived is decoded and carried out, the answers
-//! gather in one buffer, and the buffer is written at each Sync or Flush.
+//! The message loop of one client connection. It decodes and executes all messages that have arrived, collects the
+//! responses in one buffer, and writes the buffer at each Sync or Flush.
 //!
-//! A session is synchronous; the task awaits in five places only: for bytes, for the volume to be
-//! durable up to what the answers tell of, for the socket to take them, for a dependency of
-//! the next statement, and for the admission of a transaction.
+//! A session is synchronous. The task awaits in only five places: for input, for the volume to be durable up to the LSN
+//! that the responses depend on, for the socket to accept the responses, for a dependency of the next statement, and
+//! for the admission of a transaction.
 
 mod leaving;
 mod notifications;
@@ -26,24 +26,25 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, WriteHalf};
 
-/// Buffers that one large message or result has grown are given back above this size.
+/// A buffer that a large message or result has grown beyond this size is freed after use.
 const KEEP_BYTES: usize = 64 * 1024;
 
-/// A read has at least this much room, so that it does not cut a short request in two.
+/// The minimum free buffer space for a read, so that a short request is not split over two reads.
 const READ_ROOM_BYTES: usize = 1024;
 
-/// Before a Sync or Flush, answers leave only in full pieces of this size, as from PostgreSQL's send buffer.
+/// Before a Sync or Flush, responses are sent only in full units of this size, as with PostgreSQL's send buffer.
 const SEND_BUFFER_BYTES: usize = 8192;
 
-/// How often a write that waits looks whether its session has been terminated.
+/// How often a blocked write checks whether its session has been terminated.
 const LOOK_AROUND: Duration = Duration::from_millis(50);
 
-/// The stream's half for answers, through which long results and notices leave early.
+/// The write half of the client's stream. Long results and notices are also sent through it in the middle of a
+/// statement.
 struct Outgoing<S> {
     half: WriteHalf<S>,
     hold: Hold,
     lifeline: Lifeline,
-    /// `wal_sender_timeout`, once it has streamed.
+    /// `wal_sender_timeout`, once the connection has started streaming replication data.
     timeout: Option<Duration>,
     instance: Arc<Instance>,
 }
@@ -51,7 +52,7 @@ struct Outgoing<S> {
 impl<S: AsyncWrite + Send + 'static> Drain for Outgoing<S> {
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         let Some(timeout) = self.timeout else { return wait_for(self.write(buffer)) };
-        // The limit is for a piece, so that a slow client can take a large row.
+        // The timeout applies to each piece, so that a slow client can receive a large row.
         while !buffer.is_empty() {
             let mut piece = buffer.split_to(buffer.len().min(KEEP_BYTES));
             wait_for(tokio::time::timeout(timeout, self.write(&mut piece)))
@@ -66,8 +67,9 @@ impl<S: AsyncWrite + Send + 'static> Drain for Outgoing<S> {
 }
 
 impl<S: AsyncWrite> Outgoing<S> {
-    /// Writes and clears the buffer as soon as the volume is durable up to the hold. When the volume
-    /// cannot promise that any more (fenced), nothing is written: a commit in doubt is never told.
+    /// Writes and clears the buffer once the volume is durable up to the session's durability barrier. If the volume
+    /// can no longer guarantee that (the writer is fenced), nothing is written, so a commit in doubt is never reported
+    /// to the client.
     async fn write(&mut self, buffer: &mut BytesMut) -> PgResult<()> {
         let (of_tags, all) = (self.hold.position_of_tags(), self.hold.position());
         let hold = if all > of_tags && is_provisional(buffer) { of_tags } else { all };
@@ -99,12 +101,12 @@ impl<S: AsyncWrite> Outgoing<S> {
         Ok(())
     }
 
-    /// Waits for the client to take what the socket had no room for.
+    /// Waits for the client to accept the data that did not fit in the socket's buffer.
     async fn send_rest(&mut self, buffer: &[u8]) -> PgResult<()> {
         let Outgoing { half, lifeline, .. } = self;
         let written = async {
             half.write_all(buffer).await?;
-            // TLS keeps what the socket has not taken.
+            // TLS buffers the data that the socket has not accepted, so it needs a flush.
             half.flush().await
         };
         let terminated = async {
@@ -121,8 +123,8 @@ impl<S: AsyncWrite> Outgoing<S> {
     }
 }
 
-/// Whether answers say only that one row was changed in a transaction that is still open. They need not wait for the
-/// row's last writer: COMMIT does, and one flush serves both.
+/// Whether the responses report only that one row was changed in a transaction that is still open. Such responses need
+/// not wait for the row's previous writer to be durable: the COMMIT waits for that, and one flush serves both.
 fn is_provisional(mut answers: &[u8]) -> bool {
     const STEPS: [&[u8]; 6] = [
         b"1\0\0\0\x04",
@@ -145,20 +147,21 @@ pub struct Connection<S> {
     instance: Arc<Instance>,
     /// After an error in the extended protocol everything up to Sync is skipped.
     skip_to_sync: bool,
-    /// The last message was a step of the extended protocol that succeeded: its answer waits for Sync or Flush.
+    /// Whether the last message was a successful step of the extended protocol, whose response is buffered until Sync
+    /// or Flush.
     is_mid_pipeline: bool,
     ticket: Ticket,
     /// See [`Transport::check_movable`].
     movable: Result<(), &'static str>,
 }
 
-/// Whether what the session has built on must be durable first. To end a transaction it need not be: one flush then
-/// serves both.
+/// Whether a message requires the commits that the session depends on to be durable first. Messages that end a
+/// transaction do not, because one flush then serves both.
 fn begins_statement(kind: u8) -> bool {
     !matches!(kind, b'S' | b'H' | b'C' | b'X')
 }
 
-/// What ends a wait for the client.
+/// The event that ends a wait for client input.
 enum Event {
     Read(std::io::Result<usize>),
     Interrupt,
@@ -168,15 +171,15 @@ enum Event {
 /// What to do after a message.
 enum Next {
     Continue,
-    /// The client waits for the answers so far, whatever it has sent behind.
+    /// Flush the responses so far, because the client is waiting for them regardless of what it has sent since.
     Answer,
     Close,
-    /// The instance steps down, or the connection is drained.
+    /// Hand the connection over or close it, because the instance is stepping down or the connection is being drained.
     Move,
 }
 
 impl<S: Transport> Connection<S> {
-    /// A connection whose client has said `input` already.
+    /// Creates a connection. `input` holds the bytes already received from the client.
     pub fn new(
         stream: S,
         input: BytesMut,
@@ -208,7 +211,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Serves it until it ends.
+    /// Serves the connection until it ends.
     pub async fn run(mut self) {
         let account = self.session.lifeline().memory().clone();
         loop {
@@ -228,11 +231,13 @@ impl<S: Transport> Connection<S> {
             }
         }
         self.session.log_disconnection();
-        // The session ends before the client sees its socket closed. A stream with TLS sends `close_notify` when it is dropped.
+        // End the session before the client sees its socket close. A TLS stream sends `close_notify` when it is
+        // dropped.
         drop(self.session);
     }
 
-    /// Not before a Sync that has arrived: libpq blocks for its answer, and the client's other connections wait with it.
+    /// Whether the connection must stop now for a handover or a drain. A Sync that has already arrived is handled
+    /// first, because libpq blocks on its response, which would stall the client's other connections too.
     fn has_to_move(&mut self) -> bool {
         self.ticket.is_called(&self.session)
             && !self.skip_to_sync
@@ -240,7 +245,7 @@ impl<S: Transport> Connection<S> {
             && self.output.input().bytes.first() != Some(&b'S')
     }
 
-    /// Carries out every whole message that has arrived, writes what is due, and reads.
+    /// Executes every complete message that has arrived, writes the responses that are due, and reads more input.
     async fn round(&mut self) -> PgResult<Next> {
         while !self.has_to_move()
             && let Some(frame) = next_frame(&mut self.output.input().bytes)?
@@ -270,7 +275,7 @@ impl<S: Transport> Connection<S> {
                 }
             }
         }
-        // COPY and admission take the wake that comes with the request.
+        // Check here too, because COPY and admission can consume the wakeup that comes with an eviction request.
         self.session.evict_caches_if_asked();
         let input = &mut self.output.input().bytes;
         if input.is_empty() && input.capacity() > KEEP_BYTES {
@@ -291,30 +296,31 @@ impl<S: Transport> Connection<S> {
         Ok(Next::Continue)
     }
 
-    /// Reads past the message under way, for which there is no memory, and fails it.
+    /// Skips the partly received message, for which there is not enough memory, and reports the error.
     async fn refuse_long_message(&mut self, error: PgError) -> PgResult<()> {
         let input = self.output.input();
         let (kind, mut left) = (input.bytes[0], input.message_bytes());
         loop {
-            // As a statement, whose end tells those who wait for its memory.
+            // Run this like a statement, because the end of a statement wakes the sessions that are waiting for its
+            // memory.
             left = self.session.lifeline().attend(|| self.output.input().discard(left));
             if left == 0 {
                 break;
             }
-            // Half a message cannot move to another writer.
+            // A partly received message cannot be handed over to another writer.
             if self.has_to_move() {
                 return Err(error);
             }
             self.read().await?;
         }
-        // The data of a COPY that has failed mean nothing.
+        // CopyData messages of a failed COPY are ignored.
         if kind != b'd' && !self.skip_to_sync {
             self.refuse(error, matches!(kind, b'Q' | b'F'))?;
         }
         self.flush().await
     }
 
-    /// Fails a message without carrying it out.
+    /// Reports an error for a message without executing it.
     fn refuse(&mut self, error: PgError, is_query: bool) -> PgResult<()> {
         self.session.refuse(error, "", &mut self.output)?;
         self.skip_to_sync = !is_query;
@@ -357,7 +363,7 @@ impl<S: Transport> Connection<S> {
     async fn read(&mut self) -> PgResult<()> {
         let idle = self.session.idle_timeout_ms().map(Duration::from_millis);
         let mut timeout = idle.map(|idle| Box::pin(tokio::time::sleep(idle)));
-        // Interrupts come before bytes only once, so that neither can keep the other waiting.
+        // Interrupts have priority over input only on the first poll, so that neither can starve the other.
         let mut is_first = true;
         loop {
             let Incoming { half, bytes, woken, .. } = self.output.input();
@@ -380,7 +386,7 @@ impl<S: Transport> Connection<S> {
                 Event::Interrupt => self.session.check_while_idle()?,
             }
             self.session.evict_caches_if_asked();
-            // Behind half a message there is a client that is about to say more.
+            // If part of a message has arrived, the client is not idle, so notifications wait.
             if self.output.input().bytes.is_empty()
                 && let Some(end) = self.session.pending_notifications()
             {
@@ -389,13 +395,13 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// From now on notices go to the client.
+    /// Routes the session's notices to the client from now on.
     pub fn connect_notices(&mut self) {
         self.output.set_encoding(self.session.client_encoding());
         self.session.on_notice(self.output.notices());
     }
 
-    /// Tells a new client that it is in; false if a login trigger has turned it away.
+    /// Sends the startup responses to a newly authenticated client. Returns false if a login trigger rejected it.
     pub async fn greet(&mut self) -> bool {
         self.session.log_connection();
         self.session.report_connected();
@@ -432,7 +438,7 @@ impl<S: Transport> Connection<S> {
         Ok(())
     }
 
-    /// Tells the client why the connection ends, if it can still be told.
+    /// Sends the client the error that ends the connection, if that is still possible.
     async fn farewell(&mut self, error: &PgError) {
         if error.code() == code::CONNECTION_FAILURE {
             tracing::debug!(%error, "connection ended");
@@ -443,7 +449,8 @@ impl<S: Transport> Connection<S> {
         let is_in_doubt =
             error.code() == code::DISK_FULL && self.session.hold().position() > self.instance.durable_end();
         if is_in_doubt && let Some((_, outgoing)) = self.output.take(1) {
-            // What was held may tell of a commit that will never be durable. The error alone does not.
+            // Discard the buffered responses, which may report a commit that will never be durable. The error itself is
+            // safe to send.
             self.output.written(BytesMut::new(), outgoing);
         }
         self.output.report(&fatal, "");
@@ -456,7 +463,7 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Handles a message and those of the same statement that have arrived behind it, up to their Sync.
+    /// Handles a message and the following messages of the same statement that have already arrived, up to their Sync.
     fn handle_run(&mut self, mut frame: BytesMut) -> PgResult<Next> {
         let mut is_just_bound = false;
         loop {
@@ -477,13 +484,14 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// `is_just_bound`: only Describe has come since the Bind of the unnamed portal, and nothing was awaited.
+    /// Handles one message. `is_just_bound` means that only Describe has arrived since the Bind of the unnamed portal,
+    /// and that the task has not awaited since.
     fn handle(&mut self, frame: &[u8], is_just_bound: bool) -> PgResult<Next> {
         let message = match read_message(frame, self.session.client_encoding()) {
             Ok(message) => message,
             Err(error) if error.fields().severity >= Severity::Fatal => return Err(error),
             Err(_) if self.skip_to_sync => return Ok(Next::Continue),
-            // A text that is not in the client's encoding fails as its statement would.
+            // Text that is invalid in the client's encoding fails like an error in its statement.
             Err(error) => return self.refuse(error, frame[0] == b'Q').map(|()| Next::Continue),
         };
         let (session, output) = (&mut self.session, &mut self.output);
@@ -527,7 +535,7 @@ impl<S: Transport> Connection<S> {
         match message {
             M::Terminate(_) => Ok(Next::Close),
             M::Flush(_) => Ok(Next::Answer),
-            // Outside a COPY these mean nothing; PostgreSQL ignores them too.
+            // These are ignored outside a COPY, as in PostgreSQL.
             M::CopyData(_) | M::CopyDone(_) | M::CopyFail(_) => Ok(Next::Continue),
             _ if self.skip_to_sync => Ok(Next::Continue),
             other => Err(violation(&format!("unexpected message: {other:?}"))),
@@ -545,8 +553,8 @@ impl<S: Transport> Connection<S> {
         Ok(Next::Answer)
     }
 
-    /// An extended-protocol error has been reported by the session; skip to Sync. Fatal errors
-    /// pass on and end the connection.
+    /// After an extended-protocol error, which the session has already reported, starts skipping to Sync. Fatal errors
+    /// are returned, and end the connection.
     fn settle(&mut self, result: PgResult<()>) -> PgResult<()> {
         match result {
             Err(error) if error.fields().severity < Severity::Fatal => {

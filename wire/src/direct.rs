@@ -1,4 +1,4 @@
-//! Sessions for clients that speak HTTP: the extended protocol as calls. All of them block.
+//! Sessions for HTTP clients, which expose the extended protocol as function calls. All calls block.
 
 use crate::workers::wait_for;
 use crate::{Credential, Host, Proof, Visitor};
@@ -10,19 +10,19 @@ use std::sync::Arc;
 
 const MAX_NAME_BYTES: usize = 63;
 
-/// Takes a statement's rows. An error fails the statement.
+/// A callback that receives each row of a statement. An error from it fails the statement.
 pub type EachRow<'a> = &'a mut dyn FnMut(&[OutputColumn], &[Datum], &dyn Env) -> PgResult<()>;
 
 /// A session without a socket.
 pub struct DirectSession {
-    /// The session itself.
+    /// The underlying SQL session.
     pub session: Session,
-    /// What its client has shown.
+    /// The credential with which the client authenticated.
     pub credential: Credential,
     instance: Arc<Instance>,
 }
 
-/// A statement that has run.
+/// The result of a completed statement.
 #[derive(Default)]
 pub struct Completed {
     /// Its columns, if it returns rows.
@@ -32,10 +32,10 @@ pub struct Completed {
 }
 
 impl Host {
-    /// Starts a session under `pg_hba.conf`, with settings as in a startup packet.
+    /// Starts a session subject to `pg_hba.conf`, with settings as in a startup packet.
     ///
     /// # Errors
-    /// Those that a client of PostgreSQL's protocol would get.
+    /// Returns the same errors that a client of PostgreSQL's protocol would get.
     pub fn log_in(
         &self,
         visitor: &Visitor,
@@ -44,10 +44,10 @@ impl Host {
         proof: Proof<'_>,
         settings: &[(&str, &str)],
     ) -> PgResult<DirectSession> {
-        // The rules must see the database that the session will be in.
+        // The rules must be applied to the database that the session will actually use.
         let database = if database.is_empty() { user } else { database };
         let start = || {
-            // The rules and the catalogs must not read one name in two ways.
+            // Reject names that the rules and the catalogs could interpret differently.
             if [user, database].iter().any(|name| name.len() > MAX_NAME_BYTES || name.contains('\0')) {
                 return Err(crate::proof::invalid("invalid name of a role or a database".into()));
             }
@@ -68,11 +68,11 @@ impl Host {
 }
 
 impl DirectSession {
-    /// Runs statements; outside a transaction block they commit or fail together. Returns when all that they tell of
-    /// is durable.
+    /// Runs the statements in `run`, followed by a Sync. Outside a transaction block they commit or fail together.
+    /// Returns once everything that their results depend on is durable.
     ///
     /// # Errors
-    /// Those of `run` and of the commit.
+    /// Returns any error from `run` or from the commit.
     pub fn exchange<T>(&mut self, run: impl FnOnce(&mut Self) -> PgResult<T>) -> PgResult<T> {
         let result = run(self);
         let synced = self.call(&mut |_, _, _| Ok(()), |session, answers| match &result {
@@ -86,10 +86,11 @@ impl DirectSession {
         synced.and(result)
     }
 
-    /// Runs one statement of an exchange. A parameter is a type, 0 for unknown, and a text.
+    /// Runs one statement inside [`DirectSession::exchange`]. Each parameter is a type OID (0 for unknown) and a text
+    /// value.
     ///
     /// # Errors
-    /// The statement's; the exchange must end with it.
+    /// Returns the statement's error, which must end the exchange.
     pub fn execute(
         &mut self,
         sql: &str,
@@ -107,10 +108,10 @@ impl DirectSession {
         })
     }
 
-    /// The rows of a query within an exchange, as a JSON array of objects.
+    /// Runs a query inside [`DirectSession::exchange`], and returns its rows as a JSON array of objects.
     ///
     /// # Errors
-    /// As for [`DirectSession::execute`].
+    /// See [`DirectSession::execute`].
     pub fn select_json(&mut self, query: &str, parameters: &[String]) -> PgResult<serde_json::Value> {
         let sql = format!(
             "SELECT coalesce(pg_catalog.json_agg(found)::pg_catalog.text, '[]') FROM ({query}) found"

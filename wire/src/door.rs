@@ -1,5 +1,5 @@
-//! What decides who gets in: the rules and the certificate, which are read again when the operator says so, and
-//! how many may wait at the door.
+//! The server's authentication configuration (rules and certificate), which is replaced on reload, and the limit on
+//! clients that have not authenticated yet.
 
 use crate::hba::HbaRules;
 use crate::tls::Tls;
@@ -8,27 +8,27 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// The rules of one moment.
+/// A snapshot of the authentication configuration.
 #[derive(Default)]
 pub struct Rules {
     /// `pg_hba.conf`.
     pub hba: HbaRules,
-    /// Encryption, when `ssl` is on.
+    /// The TLS configuration, if `ssl` is on.
     pub tls: Option<Tls>,
     /// `pg_ident.conf`.
     pub ident: crate::IdentMaps,
-    /// Looks up what tokens are signed with, if any has been issued. May block.
+    /// Looks up the secret that signs authentication tokens, if any token has been issued. May block.
     pub token_secret: Option<Box<dyn Fn() -> Option<String> + Send + Sync>>,
 }
 
-/// A server's door.
+/// Holds a server's current authentication rules, and limits the number of clients that have not authenticated yet.
 pub struct Door {
     rules: RwLock<Arc<Rules>>,
     lobby: Mutex<Lobby>,
     limit: usize,
 }
 
-/// Those who have connected and not said who they are, oldest first.
+/// The clients that have connected but not authenticated yet, oldest first.
 #[derive(Default)]
 struct Lobby {
     waiting: VecDeque<(u64, Arc<Notify>)>,
@@ -36,24 +36,24 @@ struct Lobby {
 }
 
 impl Door {
-    /// A door at which at most `limit` clients wait to be let in.
+    /// Creates a gate that allows at most `limit` unauthenticated clients at a time.
     pub fn new(rules: Rules, limit: usize) -> Arc<Door> {
         assert!(limit > 0, "somebody must be able to connect");
         Arc::new(Door { rules: RwLock::new(Arc::new(rules)), lobby: Mutex::default(), limit })
     }
 
-    /// The rules now; they hold for a client from its first packet on.
+    /// Returns the current rules. A client keeps using the rules that were current at its first packet.
     pub fn rules(&self) -> Arc<Rules> {
         self.rules.read().clone()
     }
 
-    /// New rules for those who come from now on.
+    /// Replaces the rules for clients that connect from now on.
     pub fn replace(&self, rules: Rules) {
         *self.rules.write() = Arc::new(rules);
     }
 
-    /// Lets a client into the lobby. When it is full, whoever has waited longest has to leave: a flood of silent
-    /// connections then costs the flood its places, and not those who would speak.
+    /// Registers an unauthenticated client. If the limit is exceeded, the client that has waited longest is evicted. A
+    /// flood of silent connections therefore evicts its own connections, not the clients that go on to authenticate.
     pub fn visit(self: &Arc<Self>) -> Visit {
         let leave = Arc::new(Notify::new());
         let mut lobby = self.lobby.lock();
@@ -70,7 +70,7 @@ impl Door {
     }
 }
 
-/// A client's place in the lobby, given up when this is dropped.
+/// An unauthenticated client's registration, which is released when this is dropped.
 pub struct Visit {
     door: Arc<Door>,
     number: u64,
@@ -78,7 +78,7 @@ pub struct Visit {
 }
 
 impl Visit {
-    /// Completes when the place is needed for another.
+    /// Completes when this client is evicted in favour of a newer one.
     pub async fn shown_out(&self) {
         self.leave.notified().await;
     }

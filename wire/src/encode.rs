@@ -1,4 +1,4 @@
-//! From answers to bytes: one buffer per connection.
+//! Encodes responses as protocol messages, in one buffer per connection.
 
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
@@ -8,42 +8,44 @@ use redoubt_session::{Client, CopyData, ExecContext, Execution, Format, OutputCo
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The way to the client in the middle of a statement. It blocks (announced), and fails when the client is gone.
+/// Sends buffered responses to the client in the middle of a statement. It blocks, after notifying the runtime, and
+/// fails if the client has disconnected.
 pub trait Drain: Send + 'static {
-    /// Writes and clears `buffer` once the volume is durable up to the session's hold.
+    /// Writes and clears `buffer` once the volume is durable up to the session's durability barrier.
     fn drain(&mut self, buffer: &mut BytesMut) -> PgResult<()>;
-    /// From now on a client that takes nothing for this long is gone.
+    /// Sets the time after which a client that accepts no data is treated as disconnected.
     fn set_timeout(&mut self, _timeout: Option<Duration>) {}
 }
 
-/// Where COPY's data come from. It blocks (announced), and fails when the client is gone.
+/// The source of COPY data. It blocks, after notifying the runtime, and fails if the client has disconnected.
 pub trait Receive: Send {
-    /// Waits for data and appends what has arrived to `data`; interrupted after `patience`.
+    /// Waits for data and appends what has arrived to `data`. The wait is interrupted after `timeout`.
     fn receive(&mut self, data: &mut Vec<u8>, patience: Option<Duration>) -> PgResult<CopyData>;
 }
 
-/// Long results leave in pieces of about this size.
+/// Long results are sent in pieces of about this size.
 const DRAIN_BYTES: usize = 256 * 1024;
 
-/// The buffer for one row is given back above this size.
+/// The row buffer is freed after use if it has grown beyond this size.
 const KEEP_ROW_BYTES: usize = 64 * 1024;
 
-/// So many row descriptions are kept as bytes, if they are no longer than this.
+/// The number of encoded row descriptions that are cached, and the maximum size of each.
 const KEPT_DESCRIPTIONS: usize = 16;
 const KEPT_DESCRIPTION_BYTES: usize = 2048;
 
-/// A RowDescription in the client's present encoding. It holds its columns, so that no others get their address.
+/// A cached RowDescription message in the client's current encoding. It keeps its columns alive, because their address
+/// is the cache key and must not be reused.
 struct Description {
     columns: Arc<[OutputColumn]>,
     message: Box<[u8]>,
 }
 
-/// Answers that have not been written yet, and the way out.
+/// The responses that have not been written yet, and the sink that they are written to.
 struct Pending<D> {
     buffer: BytesMut,
-    /// None while they are being written.
+    /// The sink, or `None` while a write is in progress.
     drain: Option<D>,
-    /// That of [`Output`], for notices.
+    /// A copy of [`Output`]'s encoding, used for notices.
     encoding: Encoding,
 }
 
@@ -54,20 +56,20 @@ impl<D: Drain> Pending<D> {
     }
 }
 
-/// The answers of one connection. The session's notices come between them on a way of their own (`notices`), which is
-/// why what is pending is behind a lock; nobody ever waits for it, because one task does both.
+/// The response buffer of one connection. The session's notices are inserted through a separate callback (`notices`),
+/// which is why the pending output is behind a lock. The lock is never contended, because a single task does both.
 pub struct Output<D, R> {
     pending: Arc<Mutex<Pending<D>>>,
-    /// The row that is being encoded: functions of types may have notices to tell.
+    /// The row being encoded. It has its own buffer because a type's output function may raise notices meanwhile.
     row: Vec<u8>,
-    /// The oldest first.
+    /// The cached row descriptions, oldest first.
     descriptions: Vec<Description>,
     receive: R,
     encoding: Encoding,
 }
 
 impl<D: Drain, R: Receive> Output<D, R> {
-    /// An empty buffer whose overflow goes to `drain`.
+    /// Creates an empty buffer that overflows to `drain`.
     pub fn new(drain: D, receive: R) -> Self {
         let buffer = BytesMut::with_capacity(8192);
         let pending = Pending { buffer, drain: Some(drain), encoding: Encoding::UTF8 };
@@ -85,8 +87,8 @@ impl<D: Drain, R: Receive> Output<D, R> {
         !self.pending.lock().buffer.is_empty()
     }
 
-    /// Takes a multiple of `unit_bytes` to be written, and the way out. None if there is less. [`Output::written`]
-    /// gives them back.
+    /// Takes a multiple of `unit_bytes` out of the buffer for writing, together with the sink. Returns `None` if less
+    /// than one unit is pending. [`Output::finish_write`] puts both back.
     #[inline]
     pub fn take(&self, unit_bytes: usize) -> Option<(BytesMut, D)> {
         let mut pending = self.pending.lock();
@@ -101,7 +103,7 @@ impl<D: Drain, R: Receive> Output<D, R> {
         })
     }
 
-    /// Gives back the way out and the buffer, which is empty unless writing failed.
+    /// Puts back the sink and the buffer, which is empty unless the write failed.
     #[inline]
     pub fn written(&self, mut buffer: BytesMut, drain: D) {
         let mut pending = self.pending.lock();
@@ -112,27 +114,27 @@ impl<D: Drain, R: Receive> Output<D, R> {
         pending.drain = Some(drain);
     }
 
-    /// Writes what is pending, and blocks until the client has taken it.
+    /// Writes the pending responses, and blocks until the client has accepted them.
     pub fn drain(&self) -> PgResult<()> {
         self.pending.lock().drain()
     }
 
-    /// How much has not been written yet.
+    /// Returns the number of bytes not yet written.
     pub fn pending_bytes(&self) -> usize {
         self.pending.lock().buffer.len()
     }
 
-    /// The ways out and in, once the session has ended.
+    /// Returns the sink and the input, once the session has ended.
     pub fn into_parts(self) -> (D, R) {
         (self.pending.lock().drain.take().expect("no answers are being written"), self.receive)
     }
 
-    /// Where COPY's data, and all else that the client says, come from.
+    /// Returns the input, from which COPY data and all other client messages are read.
     pub fn input(&mut self) -> &mut R {
         &mut self.receive
     }
 
-    /// Sends a notice at once, and the answers before it.
+    /// Returns a callback that sends a notice immediately, together with the responses before it.
     pub fn notices(&self) -> impl Fn(&PgError, &str) + Send + 'static {
         let pending = self.pending.clone();
         move |report, statement| {
@@ -140,7 +142,7 @@ impl<D: Drain, R: Receive> Output<D, R> {
             let encoding = pending.encoding;
             message(&mut pending.buffer, b'N', |buffer| put_report(buffer, report, statement, encoding));
             if let Err(error) = pending.drain() {
-                // The statement goes on, as PostgreSQL's does. The answer to it will meet the same error.
+                // The statement continues, as in PostgreSQL. Sending its response will fail with the same error.
                 tracing::debug!(%error, "a notice could not be sent");
             }
         }
@@ -171,7 +173,7 @@ impl<D: Drain, R: Receive> Output<D, R> {
         for (at, (column, value)) in columns.iter().zip(values).enumerate() {
             match value {
                 Datum::Null => match texts.and_then(|texts| texts.get(at)) {
-                    // Its binary form is the same.
+                    // The binary form of such a value is the same as its text form.
                     Some(text) => put_bytes(&mut self.row, text),
                     None => self.row.extend_from_slice(&(-1_i32).to_be_bytes()),
                 },
@@ -198,7 +200,8 @@ impl<D: Drain, R: Receive> Output<D, R> {
         if pending.buffer.len() < DRAIN_BYTES { Ok(()) } else { pending.drain() }
     }
 
-    /// For its copy among the pending answers. Many columns can be one long value.
+    /// Reserves memory for copying a large row into the pending output. A row can be very large, because many columns
+    /// can refer to the same large value.
     #[cold]
     fn claim_long_row(&mut self) -> PgResult<()> {
         let claimed = match i32::try_from(self.row.len()) {
@@ -241,7 +244,8 @@ pub fn put_cstring(buffer: &mut BytesMut, text: &str) {
     buffer.extend_from_slice(&[0]);
 }
 
-/// As [`put_cstring`], in the client's encoding. A name or a message cannot fail: what the encoding lacks becomes `?`.
+/// Like [`put_cstring`], but in the client's encoding. Sending a name or a message must not fail, so characters that
+/// the encoding lacks become `?`.
 #[inline]
 fn put_text(buffer: &mut BytesMut, text: &str, encoding: Encoding) {
     if !encoding.is_converted() {
@@ -406,7 +410,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
 
     fn copy_in(&mut self, format: Format, columns: usize) -> PgResult<()> {
         self.copy_response(b'G', format, columns);
-        // The client sends nothing before it has read this.
+        // Flush now, because the client sends nothing until it has read this message.
         self.pending.lock().drain()
     }
 
@@ -426,7 +430,7 @@ impl<D: Drain, R: Receive> Client for Output<D, R> {
     }
 
     fn read_arrived_copy(&mut self, data: &mut Vec<u8>) {
-        // The limit is for a client that does not stop sending.
+        // The limit guards against a client that never stops sending.
         while data.len() < DRAIN_BYTES
             && matches!(self.receive.receive(data, Some(Duration::ZERO)), Ok(CopyData::Some))
         {}

@@ -1,4 +1,4 @@
-//! From an accepted socket to a session: the opening packets, encryption, and the proof of who it is.
+//! Takes an accepted socket to a session: the startup packets, encryption, and authentication.
 
 use crate::connection::Connection;
 use crate::door::{Door, Rules};
@@ -31,21 +31,21 @@ const SASL_START: i32 = 10;
 const SASL_CONTINUE: i32 = 11;
 const SASL_FINAL: i32 = 12;
 
-/// A client that has been let in, and what it has said behind its last word at the door.
+/// An authenticated client, with any unread input that followed its last authentication message.
 struct Guest<S> {
     stream: S,
     input: BytesMut,
     session: Session,
 }
 
-/// By which transport it came.
+/// An authenticated client on either a plain or an encrypted stream.
 enum Entered {
     Plain(Box<Guest<Socket>>),
     Encrypted(Box<Guest<TlsSocket>>),
 }
 
-/// Serves one accepted stream until it ends. Errors are told to the client, not to the caller: nobody else can
-/// do anything about them.
+/// Serves one accepted stream until it ends. Errors are reported to the client rather than returned, because the caller
+/// could do nothing about them.
 pub(crate) async fn serve(
     socket: Socket,
     visitor: Visitor,
@@ -69,7 +69,8 @@ pub(crate) async fn serve(
     match entered {
         Ok(Some(Entered::Plain(guest))) => guest.stay(&socket, instance, ticket).await,
         Ok(Some(Entered::Encrypted(guest))) => guest.stay(&socket, instance, ticket).await,
-        // PostgreSQL closes without a word when the time is over: the client has not said who it is.
+        // Like PostgreSQL, close without a message when the authentication timeout expires, because the client has not
+        // identified itself.
         Ok(None) | Err(_) => {}
     }
 }
@@ -93,10 +94,10 @@ async fn enter(
 ) -> Option<Entered> {
     let origin = visitor.origin;
     let mut input = BytesMut::with_capacity(8192);
-    // TLS is for what crosses a network.
+    // TLS is offered only on TCP connections.
     let offered = rules.tls.as_ref().filter(|_| matches!(origin, Origin::Host { .. }));
     let encryption = if offered.is_some() { Encryption::Offered } else { Encryption::Refused };
-    // Holds the first byte while it is looked at. All later reads pass it by.
+    // This buffer holds the first byte so that it can be peeked at. All later reads bypass it.
     let mut stream = BufReader::with_capacity(1, stream);
     let is_direct =
         Behavior::ExtendedHandshake.is_on() && stream.fill_buf().await.ok()? == [HANDSHAKE_RECORD];
@@ -120,7 +121,7 @@ async fn enter(
     Some(Entered::Encrypted(Box::new(Guest { stream, input, session })))
 }
 
-/// Between the opening packet and the session.
+/// The state of a connection between its startup packet and the start of its session.
 struct Threshold<'a> {
     visitor: Visitor,
     logged_id: Option<i32>,
@@ -130,7 +131,7 @@ struct Threshold<'a> {
 }
 
 impl Threshold<'_> {
-    /// Deals with the opening packet; gives a session if that is what it asked for and was granted.
+    /// Handles the connection's initial request. Returns a session if one was requested and authentication succeeded.
     async fn cross<S>(
         self,
         stream: &mut S,
@@ -216,7 +217,7 @@ impl Threshold<'_> {
         self.rules.admit(self.instance, &self.visitor, user, database)
     }
 
-    /// Asks for a proof of the password.
+    /// Authenticates the client with SCRAM.
     async fn scram<S>(
         &self,
         stream: &mut S,
@@ -258,7 +259,7 @@ impl Threshold<'_> {
     }
 }
 
-/// Asks for the hash of the stored hash and a salt.
+/// Runs MD5 authentication: the client must send the hash of the stored password hash and a salt.
 async fn challenge_md5<S>(stream: &mut S, input: &mut BytesMut, user: &str, hash: &str) -> PgResult<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -271,7 +272,8 @@ where
     if crate::token::is_same(expected.as_bytes(), &said) { Ok(()) } else { Err(wrong_password(user, None)) }
 }
 
-/// The log has the reason; the client must not learn it.
+/// Logs the reason why password authentication failed, and returns a generic error, because the client must not learn
+/// the reason.
 pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
     let reason = reason.unwrap_or("the proof does not fit the password");
     tracing::warn!(user, reason, "password authentication failed");
@@ -279,7 +281,7 @@ pub(crate) fn wrong_password(user: &str, reason: Option<&str>) -> PgError {
     PgError::report(Severity::Fatal, code::INVALID_PASSWORD, message).routine("auth_failed")
 }
 
-/// Says why and closes. The client may be gone already, which is its own affair.
+/// Sends the error and closes the stream. It does not matter if the client has already disconnected.
 pub(crate) async fn refuse<S: AsyncWrite + Unpin>(stream: &mut S, error: &PgError) {
     if stream.write_all(&refusal(error)).await.is_ok() {
         let _closed = stream.shutdown().await;
@@ -293,12 +295,12 @@ fn refusal(error: &PgError) -> BytesMut {
     buffer
 }
 
-/// What a client is sent that no instance can take: `57P03`.
+/// Returns the encoded `57P03` error that is sent to a client when no instance can serve it.
 pub fn unavailable(reason: &str) -> Vec<u8> {
     refusal(&PgError::new(code::CANNOT_CONNECT_NOW, reason)).to_vec()
 }
 
-/// An authentication request.
+/// Sends an authentication request.
 async fn send<S: AsyncWrite + Unpin>(stream: &mut S, request: i32, data: &[u8]) -> PgResult<()> {
     let mut buffer = BytesMut::new();
     message(&mut buffer, b'R', |body| {
@@ -309,7 +311,7 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, request: i32, data: &[u8]) 
     stream.flush().await.map_err(connection_lost)
 }
 
-/// The body of the client's next message, which must be a short one of the password family.
+/// Reads the body of the client's next message, which must be a short password or SASL response.
 async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMut) -> PgResult<BytesMut> {
     loop {
         if let Some(kind) = input.first().filter(|kind| **kind != b'p') {
@@ -327,7 +329,7 @@ async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMu
                 return Ok(response);
             }
         }
-        // No more is read than the longest message takes.
+        // Read no more than the longest allowed message.
         let room = (SASL_MESSAGE_BYTES + 5).saturating_sub(input.len()).max(1);
         let mut limited = (&mut *stream).take(room as u64);
         if limited.read_buf(input).await.map_err(connection_lost)? == 0 {
@@ -336,7 +338,8 @@ async fn read_response<S: AsyncRead + Unpin>(stream: &mut S, input: &mut BytesMu
     }
 }
 
-/// SASLInitialResponse: the mechanism, and the first message unless the client waits to be asked.
+/// Parses a SASLInitialResponse into the mechanism and the client's first message, which is absent if the client waits
+/// for a challenge.
 fn read_initial(body: &mut BytesMut) -> PgResult<(String, Option<BytesMut>)> {
     let short = || violation("insufficient data left in message");
     let end =

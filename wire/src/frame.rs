@@ -1,8 +1,8 @@
-//! From bytes to frontend messages.
+//! Decodes frontend messages from bytes.
 //!
-//! A frame is cut out first, and its length checked against PostgreSQL's limits (src/include/libpq/libpq.h). The messages
-//! of every statement are then read in place. pgwire decodes the others, but it trusts them and panics on a short body, so
-//! their structure is walked before.
+//! A frame is split off first, and its length is checked against PostgreSQL's limits (src/include/libpq/libpq.h). The
+//! messages used by every statement are then parsed in place. pgwire decodes the others, but it trusts its input and
+//! panics on a short body, so their structure is validated first.
 
 use bytes::{Buf, BytesMut};
 use pgwire::messages::{DecodeContext, PgWireFrontendMessage, ProtocolVersion};
@@ -12,7 +12,7 @@ use redoubt_session::{CopyData, FunctionCall};
 use std::borrow::Cow;
 use std::ffi::CStr;
 
-/// Length limit of messages that carry data or statements: PostgreSQL's 1 GB less one.
+/// The length limit of messages that carry data or statements: 1 GB minus one, as in PostgreSQL.
 const LARGE_MESSAGE_BYTES: usize = 0x3fff_ffff - 1;
 /// Length limit of all other messages.
 const SMALL_MESSAGE_BYTES: usize = 10_000;
@@ -49,17 +49,17 @@ pub enum Message<'a> {
         name: Cow<'a, str>,
     },
     Sync,
-    /// For [`function_call`] to read.
+    /// A FunctionCall message, which [`function_call`] parses.
     FunctionCall,
     Other(Box<PgWireFrontendMessage>),
 }
 
-/// Format codes as they were sent.
+/// The raw format codes of a Bind message.
 #[derive(Clone, Copy, Debug)]
 pub struct Codes<'a>(&'a [u8]);
 
 impl Codes<'_> {
-    /// The numbers. One code for all needs no memory.
+    /// Decodes the format codes. A single code for all values needs no allocation.
     #[inline]
     pub fn read(self) -> Cow<'static, [i16]> {
         match self.0 {
@@ -92,9 +92,10 @@ impl<'a> Iterator for Values<'a> {
 
 impl ExactSizeIterator for Values<'_> {}
 
-/// Reads a frame of [`next_frame`].
+/// Parses a frame returned by [`next_frame`].
 ///
-/// After a fatal error the stream cannot be trusted any more (08P01). Others are about the encoding of a message's text.
+/// A fatal error (08P01) means that the stream can no longer be trusted. Other errors concern the encoding of a
+/// message's text.
 #[inline(always)]
 pub fn read_message(frame: &[u8], encoding: Encoding) -> PgResult<Message<'_>> {
     let mut cursor = Cursor { body: &frame[5..] };
@@ -148,7 +149,7 @@ fn read_other(frame: &[u8]) -> PgResult<Box<PgWireFrontendMessage>> {
     match frame[0] {
         b'f' => cursor.text().and_then(|_| cursor.end())?,
         b'H' | b'X' | b'c' => cursor.end()?,
-        // CopyData and the password family are opaque here.
+        // CopyData and the password and SASL messages are opaque here.
         _ => {}
     }
     let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
@@ -160,7 +161,7 @@ fn read_other(frame: &[u8]) -> PgResult<Box<PgWireFrontendMessage>> {
     }
 }
 
-/// Reads the frame of a FunctionCall, which pgwire does not know.
+/// Parses a FunctionCall frame, which pgwire does not support.
 pub fn function_call(frame: &[u8]) -> PgResult<FunctionCall<'_>> {
     let mut cursor = Cursor { body: &frame[5..] };
     let function = cursor.i32()? as u32;
@@ -190,12 +191,12 @@ pub fn next_frame(buf: &mut BytesMut) -> PgResult<Option<BytesMut>> {
     Ok(Some(buf.split_to(total)))
 }
 
-/// Moves COPY's data, as far as whole messages of them have arrived, off the front of `buf`.
-/// Nothing when more has to be read first. Flush and Sync mean nothing inside a COPY; clients of the
-/// extended protocol send them behind Execute.
+/// Moves the data of the complete CopyData messages at the front of `buf` into `data`. Returns `None` if more input
+/// must be read first. Flush and Sync are ignored inside a COPY, because clients of the extended protocol send them
+/// after Execute.
 ///
 /// # Errors
-/// Fatal ones (08P01), for other messages.
+/// Any other message is a fatal error (08P01).
 pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option<CopyData>> {
     let before = data.len();
     let mut taken = 0;
@@ -206,7 +207,7 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
         let limit = match kind {
             b'd' => LARGE_MESSAGE_BYTES,
             b'c' | b'f' | b'H' | b'S' => SMALL_MESSAGE_BYTES,
-            // The caller gets the data that came before the end, such as a replication client's last report.
+            // First return the data that arrived before the end, such as a replication client's last status update.
             _ if data.len() > before => break moved(),
             b'X' => {
                 let message = "connection to client lost: it ended the session during COPY";
@@ -236,7 +237,7 @@ pub fn next_copy_data(buf: &mut BytesMut, data: &mut Vec<u8>) -> PgResult<Option
         match kind {
             b'd' => data.extend_from_slice(body),
             b'H' | b'S' => {}
-            // What came before is dealt with first.
+            // First return the data that arrived before this message.
             _ if data.len() > before => break moved(),
             b'c' => {
                 taken += total;
@@ -276,7 +277,7 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// A length and as many bytes; -1 is NULL.
+    /// Reads a length-prefixed value. A length of -1 means NULL.
     #[inline]
     fn value(&mut self) -> PgResult<Option<&'a [u8]>> {
         let length = match self.i32()? {
@@ -286,7 +287,7 @@ impl<'a> Cursor<'a> {
         self.take(length).map(Some)
     }
 
-    /// A count and as many values.
+    /// Reads a count, followed by that many values.
     #[inline]
     fn values(&mut self) -> PgResult<Values<'a>> {
         let values = Values { left: self.u16()?, cursor: *self };
@@ -296,7 +297,7 @@ impl<'a> Cursor<'a> {
         Ok(values)
     }
 
-    /// A count and as many items.
+    /// Reads a count, followed by that many items of `item_bytes` each.
     #[inline]
     fn list(&mut self, item_bytes: usize) -> PgResult<&'a [u8]> {
         let count = self.u16()?;
@@ -308,7 +309,7 @@ impl<'a> Cursor<'a> {
         self.body.split_off(..bytes).ok_or_else(|| violation("insufficient data left in message"))
     }
 
-    /// What a Describe or Close is about.
+    /// Reads the target of a Describe or Close, and returns whether it is a statement rather than a portal.
     #[inline]
     fn is_statement(&mut self) -> PgResult<bool> {
         match self.body.split_off_first() {
@@ -338,14 +339,14 @@ impl<'a> Cursor<'a> {
         self.take(text.count_bytes() + 1).map(|_| text.to_bytes())
     }
 
-    /// Refuses a body that its fields do not fill.
+    /// Fails if the body has bytes left after its last field.
     #[inline]
     fn end(&self) -> PgResult<()> {
         if self.body.is_empty() { Ok(()) } else { Err(violation("invalid message format")) }
     }
 }
 
-/// Checks a string, and makes it UTF-8.
+/// Validates a string and converts it to UTF-8.
 #[inline]
 fn decode(text: &[u8], encoding: Encoding) -> PgResult<Cow<'_, str>> {
     if text.is_empty() {

@@ -1,4 +1,5 @@
-//! A switchover: connections stop between two transactions, and leave for the next writer together.
+//! Connection handover during a switchover. Connections stop between transactions, and then move to the next writer
+//! together.
 
 mod arrival;
 mod luggage;
@@ -28,19 +29,19 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, watch};
 
-/// How long sessions that were told to end, or to leave, are waited for.
+/// How long to wait for sessions that were told to end or to move.
 const LEAVING: Duration = Duration::from_secs(2);
-/// Nobody tells of changes among the locks.
+/// The polling interval of waits. Polling is needed because changes to locks send no notification.
 const LOOK_AROUND: Duration = Duration::from_millis(10);
 
 /// A client's stream.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    /// Why no other process can go on with it, if that is so.
+    /// Returns the reason if another process cannot take over the stream.
     fn check_movable(&self) -> Result<(), &'static str> {
         Ok(())
     }
 
-    /// What another process needs to go on with it.
+    /// Consumes the stream and returns what another process needs to take it over.
     fn detach(self) -> io::Result<(OwnedFd, Option<MovedTls>)>;
 }
 
@@ -50,16 +51,16 @@ impl Transport for Socket {
     }
 }
 
-/// The sessions that have left an instance.
+/// The sessions that an instance hands over.
 pub struct Departure {
-    /// Sockets and descriptions, in the order to resume them. A description may hold keys of TLS. It must stay off disks, and
-    /// reach at most one instance.
+    /// Each session's socket and serialized state, in the order in which to resume them. The state may contain TLS
+    /// keys, so it must never be written to disk, and must reach at most one instance.
     pub sessions: Vec<(OwnedFd, SecretBytes)>,
-    /// For [`crate::Host::expect_sessions`].
+    /// The manifest to pass to [`crate::Host::expect_sessions`].
     pub manifest: Manifest,
 }
 
-/// What a client is told whose session cannot move.
+/// Returns the error sent to a client whose session cannot move.
 pub(crate) fn switchover_error(reason: &str) -> PgError {
     PgError::new(code::ADMIN_SHUTDOWN, "terminating connection due to switchover")
         .detail(format!("The session could not move: {reason}."))
@@ -69,27 +70,28 @@ pub(crate) fn switchover_error(reason: &str) -> PgError {
 pub(crate) struct Handover {
     pub(crate) arrival: Arrival,
     has_begun: AtomicBool,
-    /// Holders of advisory locks stop later, so that those who wait for a briefly held one can finish.
+    /// Whether sessions that hold advisory locks must stop too. They stop later than the others, so that sessions
+    /// waiting for a briefly held lock can finish.
     calls_lock_holders: AtomicBool,
-    /// By process id: a session's name, and why it has ended unless it is among `left`.
+    /// By process ID: a session's name, and the reason to report if it does not end up in `detached`.
     reasons: Mutex<BTreeMap<i32, (String, &'static str)>>,
     connections: AtomicUsize,
-    /// Those of all tickets, by their addresses.
+    /// The routes of all connections, keyed by memory address.
     routes: Mutex<BTreeMap<usize, Arc<Route>>>,
     stopped: AtomicUsize,
-    /// How far the log must be durable for the sessions that have stopped.
+    /// The LSN up to which the log must be durable for the sessions that have stopped.
     position: AtomicU64,
-    /// The sessions that somebody else had told to end before the instance shut down.
+    /// The sessions that had already been told to terminate before the instance began to shut down.
     terminated: Mutex<Vec<i32>>,
     /// Whether every notification that will ever commit here is in the queue.
     has_all_notifications: AtomicBool,
     may_leave: watch::Sender<bool>,
     left: Mutex<Vec<(OwnedFd, Luggage)>>,
-    /// A connection has stopped, left or ended, or a session has.
+    /// Notified when a connection stops, detaches or ends, or when a session ends.
     changed: Arc<Notify>,
 }
 
-/// One connection's part in it, from when its socket is accepted.
+/// One connection's registration with the handover state. It exists from the time its socket is accepted.
 pub(crate) struct Ticket(Arc<Handover>, Arc<Route>);
 
 impl Handover {
@@ -100,7 +102,8 @@ impl Handover {
         Ticket(self.clone(), route)
     }
 
-    /// Gives running transactions `patience` to end. Returns the sessions that can move, listeners first; all others are over.
+    /// Runs the handover, giving running transactions up to `timeout` to end. Returns the sessions that can move, with
+    /// those that LISTEN first. All other sessions have ended by then.
     pub(crate) async fn run(&self, instance: &Instance, patience: Duration) -> Departure {
         let all_stopped = || self.stopped.load(Ordering::SeqCst) >= self.connections.load(Ordering::SeqCst);
         let changed = self.changed.clone();
@@ -136,8 +139,8 @@ impl Handover {
         self.depart()
     }
 
-    /// Commits that were answered early must reach the next instance, also those of sessions that have ended. Waiting for
-    /// storage costs little, because the next writer could not commit without it either.
+    /// Waits for the log to be durable. Asynchronous commits must reach the next instance, including those of sessions
+    /// that have ended. Waiting for storage costs little, because the next writer could not commit without it either.
     async fn flush_log(&self, instance: &Instance) {
         let position =
             Lsn::new(self.position.load(Ordering::SeqCst)).max(instance.last_asynchronous_commit());
@@ -148,7 +151,7 @@ impl Handover {
         }
     }
 
-    /// For those that have given no reason themselves.
+    /// Records `reason` for each of these sessions that has no reason yet.
     fn note_all(&self, sessions: Vec<(i32, String)>, reason: &'static str) {
         let mut reasons = self.reasons.lock();
         for (process_id, name) in sessions {
@@ -180,7 +183,7 @@ impl Handover {
         }
     }
 
-    /// Returns whether it became true in time.
+    /// Waits until `is_done` returns true, and returns whether that happened within `timeout`.
     async fn wait_until(&self, patience: Duration, is_done: impl Fn() -> bool) -> bool {
         let done = async {
             while !is_done() {
@@ -192,7 +195,7 @@ impl Handover {
 }
 
 impl Ticket {
-    /// Whether the connection is to stop before its next transaction.
+    /// Whether the connection must stop before its next transaction.
     #[inline]
     pub(crate) fn is_called(&self, session: &Session) -> bool {
         self.0.has_begun.load(Ordering::SeqCst)
@@ -200,13 +203,13 @@ impl Ticket {
             || self.is_drained()
     }
 
-    /// What is reported if the session does not leave.
+    /// Records the reason to report if the session does not move.
     pub(crate) fn note_reason(&self, session: &Session, reason: &'static str) {
         self.0.reasons.lock().insert(session.process_id(), (session.name(), reason));
     }
 
-    /// Waits for all others, and for the log to be durable up to `position`. Returns why the session cannot move after all.
-    /// [`Ticket::leave`] must follow in any case.
+    /// Waits for all other connections to stop, and for the log to be durable up to `position`. Returns the reason if
+    /// the session cannot move after all. [`HandoverHandle::finish`] must be called afterwards in either case.
     pub(crate) async fn stop(
         &self,
         instance: &Instance,
@@ -228,7 +231,7 @@ impl Ticket {
         }
     }
 
-    /// Nothing if the client has gone meanwhile.
+    /// Hands in the detached connection, or `None` if it cannot move, for example because the client has disconnected.
     pub(crate) fn leave(&self, moved: Option<(OwnedFd, Luggage)>) {
         self.0.stopped.fetch_sub(usize::from(moved.is_none()), Ordering::SeqCst);
         self.0.left.lock().extend(moved);

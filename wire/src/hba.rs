@@ -27,13 +27,13 @@ pub enum Origin {
         port: u16,
         /// TLS is on.
         tls: bool,
-        /// Where it was accepted, if that is known.
+        /// The server address on which the connection was accepted, if known.
         accepted_on: Option<SocketAddr>,
     },
 }
 
 impl Origin {
-    /// Whether what is said cannot be overheard on a network.
+    /// Whether the connection's traffic is safe from eavesdropping on a network.
     pub fn is_private(self) -> bool {
         match self {
             Origin::Local => true,
@@ -53,17 +53,17 @@ impl Origin {
 /// How the client must authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// No proof needed.
+    /// No authentication is required.
     Trust,
-    /// Refused.
+    /// The connection is rejected.
     Reject,
     /// SCRAM-SHA-256.
     ScramSha256,
-    /// The same, or an MD5 challenge for a role whose password is stored as an MD5 hash.
+    /// SCRAM-SHA-256, or an MD5 challenge for a role whose password is stored as an MD5 hash.
     Md5,
     /// The client's certificate alone.
     Cert,
-    /// A token of `redoubt ctl token` in place of a password.
+    /// A token from `redoubt ctl token`, sent in place of a password.
     Token,
     /// The password in clear text.
     Password,
@@ -103,15 +103,15 @@ impl Method {
     }
 }
 
-/// What a rule asks of the client's certificate.
+/// A rule's requirements on the client's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CertificateRule {
     pub is_required: bool,
-    /// Its name must be the role's, or be mapped to it.
+    /// Whether the certificate's name must equal the role's name, or be mapped to it.
     pub names_role: bool,
-    /// That name is the whole subject, not the common name.
+    /// Whether the name that is compared is the whole subject, rather than the common name.
     pub by_subject: bool,
-    /// The map in `pg_ident.conf`, for that name or for the user of `peer`.
+    /// The map in `pg_ident.conf` that applies to the certificate's name, or to the operating system user of `peer`.
     pub map: Option<String>,
 }
 
@@ -138,7 +138,7 @@ impl CertificateRule {
     }
 }
 
-/// A database or a role in a rule.
+/// A database name or role name in a rule.
 #[derive(Clone, Debug)]
 struct Name {
     token: Token,
@@ -154,9 +154,10 @@ pub(crate) struct Rule {
     address: AddressMatch,
     pub method: Method,
     pub certificate: CertificateRule,
-    /// For the method `ldap`.
+    /// The LDAP configuration, for the method `ldap`.
     pub directory: Option<Directory>,
-    /// If it asks for the role's password: the same rule with the method `token`.
+    /// If the rule requires the role's password: the same rule with the method `token`, used for roles that must log in
+    /// with a token.
     pub for_rds_iam: Option<Box<Rule>>,
     options: Vec<String>,
 }
@@ -167,7 +168,8 @@ enum Kind {
     Host,
     HostSsl,
     HostNoSsl,
-    /// No connection has GSSAPI encryption, so this matches none and the next all.
+    /// No connection has GSSAPI encryption, so `hostgssenc` matches none, and `hostnogssenc` matches all TCP
+    /// connections.
     HostGssEnc,
     HostNoGssEnc,
 }
@@ -181,12 +183,12 @@ const KINDS: [(&str, Kind); 6] = [
     ("hostnogssenc", Kind::HostNoGssEnc),
 ];
 
-/// A connection that asks to be let in.
+/// A connection attempt to match against the rules.
 pub(crate) struct Request<'a> {
     pub origin: Origin,
     pub user: &'a str,
     pub database: &'a str,
-    /// Whether the user is a role of this name, or a member of it.
+    /// Returns whether the user is the named role, or a member of it.
     pub is_member_of: &'a dyn Fn(&str) -> PgResult<bool>,
 }
 
@@ -196,8 +198,8 @@ pub struct HbaRules {
     rules: Vec<Rule>,
 }
 
-/// What a fresh data directory gets: loopback and the local socket are trusted, everyone else
-/// proves a password.
+/// The `pg_hba.conf` of a new data directory. Loopback and the local socket are trusted, and all other clients need a
+/// password.
 pub const DEFAULT_FILE: &str = "\
 # TYPE  DATABASE  USER  ADDRESS       METHOD
 local   all       all                 trust
@@ -207,19 +209,20 @@ host    all       all   all           scram-sha-256
 ";
 
 impl HbaRules {
-    /// Reads a file's text, and the files that it names from `directory`. Errors name the line, in one sentence.
+    /// Parses a file's text, resolving the files that it names relative to `directory`. An error is one sentence that
+    /// names the line.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
         let rules =
             read(text, directory).map(|(place, rule)| rule.map_err(|error| format!("{place}: {error}")));
         Ok(HbaRules { rules: rules.collect::<Result<_, _>>()? })
     }
 
-    /// What each line of a file's text says, for `pg_hba_file_rules`.
+    /// Describes each line of a file's text, for `pg_hba_file_rules`.
     pub fn describe(text: &str, directory: &Path) -> Vec<(Place, Result<AccessRule, String>)> {
         read(text, directory).map(|(place, rule)| (place, rule.map(Rule::describe))).collect()
     }
 
-    /// The first matching rule. Without one, the connection is refused.
+    /// Returns the first matching rule. If there is none, the connection must be rejected.
     pub(crate) fn demands(&self, request: &Request<'_>) -> PgResult<Option<&Rule>> {
         let client_name = OnceCell::new();
         for rule in &self.rules {
@@ -308,13 +311,14 @@ impl Rule {
         }
     }
 
-    /// `all` and `sameuser` are keywords also in quotes, as they were in earlier releases.
+    /// Whether the rule matches the request's database and user. `all` and `sameuser` are keywords even when quoted, as
+    /// in earlier releases.
     fn matches_names(&self, request: &Request<'_>) -> PgResult<bool> {
         let is_database = |name: &Token| match (name.text.as_str(), name.is_quoted) {
             ("all", _) => Ok(true),
             ("sameuser", _) => Ok(request.user == request.database),
             ("samerole" | "samegroup", false) => (request.is_member_of)(request.database),
-            // It stands for physical replication, which no client gets.
+            // This keyword means physical replication, which is not offered to any client.
             ("replication", false) => Ok(false),
             (other, _) => Ok(other == request.database),
         };

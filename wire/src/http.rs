@@ -1,4 +1,4 @@
-//! HTTP and HTTPS on one port, with the certificate of the SQL port. Each request carries its [`Visitor`].
+//! Serves HTTP and HTTPS on one port, using the SQL port's certificate. Each request carries its [`ClientInfo`].
 
 use crate::listener::prepare;
 use crate::{Door, Ends, Host, Rules, Visitor};
@@ -13,9 +13,10 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-/// For the first byte, the handshake, and the head of each request.
+/// The timeout for the first byte, the TLS handshake, and the headers of each request.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Of one port. One more closes the oldest, once its request is answered.
+/// The maximum number of connections on one port. A further one closes the oldest, once its current request has been
+/// answered.
 const MAX_CONNECTIONS: usize = 256;
 const MAX_HEAD_BYTES: usize = 64 << 10;
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -24,12 +25,12 @@ struct Site {
     routes: Router,
     keep_alive: bool,
     door: Arc<Door>,
-    /// Apart from that of the SQL port.
+    /// Limits this port's connections, separately from those of the SQL port.
     lobby: Arc<Door>,
 }
 
 impl Host {
-    /// Serves the connections that are accepted on a port by these routes, on the current runtime.
+    /// Serves the connections accepted on `port` with these routes, on the current runtime.
     pub fn serve_http(&mut self, port: u16, routes: Router, keep_alive: bool) {
         let site = Arc::new(Site {
             routes,

@@ -1,4 +1,4 @@
-//! `pg_ident.conf`: which names in certificates stand for which roles.
+//! `pg_ident.conf`: maps external user names, such as those in certificates, to roles.
 
 use crate::hba::fields::{Field, Token};
 use redoubt_error::PgResult;
@@ -7,34 +7,34 @@ use redoubt_version::Behavior;
 use regex_automata::meta::Regex;
 use std::path::Path;
 
-/// The lines of a file.
+/// The mappings of a `pg_ident.conf` file.
 #[derive(Default)]
 pub struct IdentMaps(Vec<Mapping>);
 
 struct Mapping {
-    /// Map, outside name, role.
+    /// The map name, the external user name, and the role.
     words: [Token; 3],
-    /// The outside name, if it begins with a slash.
+    /// The external name as a regular expression, if it begins with a slash.
     pattern: Option<Regex>,
-    /// The same for the role.
+    /// The role as a regular expression, if it begins with a slash.
     role_pattern: Option<Regex>,
 }
 
-/// The role that a client asks for.
+/// The role that a client requests to log in as.
 pub(crate) struct Claimed<'a> {
     pub name: &'a str,
     pub is_member_of: &'a dyn Fn(&str) -> PgResult<bool>,
 }
 
 impl IdentMaps {
-    /// Reads a file's text, and the files that it names from `directory`. Errors name the line.
+    /// Parses a file's text, resolving the files that it names relative to `directory`. Errors name the line.
     pub fn parse(text: &str, directory: &Path) -> Result<Self, String> {
         let mappings = read(text, directory)
             .map(|(place, mapping)| mapping.map_err(|error| format!("{place}: {error}")));
         mappings.collect::<Result<_, _>>().map(IdentMaps)
     }
 
-    /// What each line says, for `pg_ident_file_mappings`.
+    /// Describes each line, for `pg_ident_file_mappings`.
     pub fn describe(text: &str, directory: &Path) -> Vec<(Place, Result<[String; 3], String>)> {
         read(text, directory)
             .map(|(place, mapping)| (place, mapping.map(|mapping| mapping.words.map(|word| word.text))))
@@ -53,7 +53,8 @@ impl Mapping {
         Ok(Mapping { pattern: words[1].pattern()?, role_pattern: words[2].pattern()?, words })
     }
 
-    /// What the outside name puts in the place of `\1` is never a keyword, a group or a pattern.
+    /// Whether this mapping lets the external `name` log in as the requested role. Text substituted for `\1` is never
+    /// treated as a keyword, a group or a pattern.
     fn allows(&self, name: &str, claimed: &Claimed<'_>) -> PgResult<bool> {
         let Some(role) = self.role_of(name) else { return Ok(false) };
         let has_sets = Behavior::IdentMapRoleSets.is_on();
@@ -85,7 +86,7 @@ fn read(text: &str, directory: &Path) -> impl Iterator<Item = (Place, Result<Map
         .map(|(place, fields)| (place, fields.and_then(|fields| Mapping::parse(fields.concat()))))
 }
 
-/// Between double quotes, spaces and `#` are part of a word.
+/// Splits a line into words. Between double quotes, spaces and `#` are part of a word.
 fn words(line: &str) -> Vec<Field> {
     let (mut words, mut word, mut is_quoted) = (Vec::new(), Token::default(), false);
     for c in line.chars() {

@@ -9,7 +9,7 @@ use std::{fs, io};
 type Lexer = fn(&str) -> Vec<(i32, Vec<Field>)>;
 type Records = Vec<(Place, Result<Vec<Field>, String>)>;
 
-/// The records of a file in `directory`, with those of included files in the place of the lines that name them.
+/// Returns the records of a file in `directory`, with each include line replaced by the records of the included files.
 pub(crate) fn records(text: &str, directory: &Path, lexer: Lexer) -> Records {
     let mut reader = Reader { lexer, open: Vec::new(), records: Vec::new() };
     reader.read(text, directory);
@@ -58,7 +58,7 @@ impl Reader {
     }
 }
 
-/// The files whose names end in `.conf` and do not begin with a dot, by name.
+/// Returns the files whose names end in `.conf` and do not begin with a dot, sorted by name.
 fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {

@@ -1,4 +1,4 @@
-//! What a client has sent, and the memory for its long messages.
+//! Buffers a client's input, and reserves memory for its large messages.
 
 use crate::encode::Receive;
 use crate::frame::next_copy_data;
@@ -13,17 +13,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadHalf};
 
-/// How often a COPY that waits for its client looks whether its thread is wanted.
+/// How often a COPY that is waiting for its client checks whether it must release its thread.
 const READ_LOOK_AROUND: Duration = Duration::from_secs(1);
-/// A refused message is read in pieces of this size.
+/// A rejected message is read and discarded in pieces of this size.
 const DISCARD_READ_BYTES: usize = 64 * 1024;
 
-/// The stream's other half, and what has been read and not been carried out.
+/// The read half of the client's stream, and the input that has not been processed yet.
 pub(crate) struct Incoming<S> {
     pub half: ReadHalf<S>,
     pub bytes: BytesMut,
     pub woken: Arc<Wakeup>,
-    /// How much of the long message under way had arrived at its last claim.
+    /// How much of the current large message had arrived when memory was last reserved for it.
     claimed_at_bytes: usize,
 }
 
@@ -32,8 +32,8 @@ impl<S> Incoming<S> {
         Incoming { half, bytes, woken, claimed_at_bytes: 0 }
     }
 
-    /// With only a part of a message at hand: claims memory for its rest, and for one copy of all of it. That is repeated as
-    /// it arrives, since a slow client's claim lapses. A length field alone claims nothing.
+    /// For a partly received message, reserves memory for the rest of it and for one copy of the whole. The reservation
+    /// is renewed as data arrives, because it expires if the client is slow. A length field alone reserves nothing.
     #[inline]
     pub(crate) fn claim_rest(&mut self) -> PgResult<()> {
         let arrived = self.bytes.len();
@@ -50,7 +50,7 @@ impl<S> Incoming<S> {
         u32::from_be_bytes([1, 2, 3, 4].map(|at| self.bytes[at])) as usize + 1
     }
 
-    /// Throws away up to so many bytes and their memory. Returns how many have yet to come.
+    /// Discards up to `bytes` bytes of input and frees their memory. Returns how many of them have not arrived yet.
     pub(crate) fn discard(&mut self, bytes: usize) -> usize {
         let here = bytes.min(self.bytes.len());
         let mut rest = BytesMut::with_capacity(DISCARD_READ_BYTES);

@@ -12,17 +12,18 @@ use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Of `authentication_timeout`. The rest is left for telling the client.
+/// The fraction of `authentication_timeout` that the LDAP servers may use. The rest is left for responding to the
+/// client.
 const DIRECTORY_SHARE: f64 = 0.95;
 
-/// What a rule's options say. Not `Debug` by derivation, because it has a password.
+/// The LDAP options of a rule. `Debug` is not derived, because they include a password.
 #[derive(Clone)]
 pub(crate) struct Directory {
-    /// Tried in order, until one answers.
+    /// The servers, which are tried in order until one responds.
     servers: Vec<(String, u16)>,
     encryption: Encryption,
     mode: Mode,
-    /// Of the options. A login by one directory or filter does not pass for another.
+    /// A digest of the options, so that a login checked against one directory or filter is not valid for another.
     pub digest: [u8; 32],
 }
 
@@ -47,7 +48,7 @@ impl std::fmt::Debug for Directory {
 }
 
 impl Directory {
-    /// Gives the user's distinguished name. Only the log gets the reason of a refusal.
+    /// Authenticates the user and returns the distinguished name. The reason for a failure is only logged.
     pub(crate) async fn authenticate(
         &self,
         instance: &Instance,
@@ -70,7 +71,7 @@ impl Directory {
         let limit = Duration::from_secs(instance.authentication_timeout_s()).mul_f64(DIRECTORY_SHARE);
         let deadline = Instant::now() + limit;
         for (asked, (host, port)) in self.servers.iter().enumerate() {
-            // The last server gets all the time that is left. A directory may wait for the user's second factor.
+            // The last server gets all the remaining time, because a directory may wait for the user's second factor.
             let share = deadline.duration_since(Instant::now()).div_f64((self.servers.len() - asked) as f64);
             let answer = timeout(share, self.ask(host, *port, user, password)).await;
             let error = match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
@@ -85,7 +86,8 @@ impl Directory {
         Err(failed())
     }
 
-    /// `PermissionDenied` is the server's verdict. After other errors, the next server is asked.
+    /// Authenticates against one server. `PermissionDenied` is a definite rejection; after any other error, the next
+    /// server is tried.
     async fn ask(&self, host: &str, port: u16, user: &str, password: &[u8]) -> io::Result<String> {
         let mut client = Client::connect(host, port, self.encryption).await?;
         let name = self.bind_user(&mut client, user, password).await;
@@ -95,8 +97,8 @@ impl Directory {
 
     async fn bind_user(&self, client: &mut Client, user: &str, password: &[u8]) -> io::Result<String> {
         let name = match &self.mode {
-            // The rule gives no part of a distinguished name. The user's name is a whole one, or a part of Active
-            // Directory's `DOMAIN\user` or `user@domain`, which know no escapes.
+            // The prefix and suffix contain no part of a distinguished name. The user name is then either a whole
+            // distinguished name, or part of Active Directory's `DOMAIN\user` or `user@domain`, which have no escapes.
             Mode::SimpleBind { prefix, suffix } if !prefix.contains('=') && !suffix.contains('=') => {
                 format!("{prefix}{user}{suffix}")
             }
@@ -112,7 +114,7 @@ impl Directory {
     }
 }
 
-/// As a value in a distinguished name (RFC 4514, section 2.4).
+/// Escapes a value for use in a distinguished name (RFC 4514, section 2.4).
 fn escaped(value: &str) -> String {
     let escape = |(at, c): (usize, char)| {
         let is_special =

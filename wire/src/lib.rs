@@ -1,7 +1,7 @@
-//! PostgreSQL's protocol: sockets, startup, authentication, and the messages of a session.
+//! PostgreSQL's wire protocol: sockets, startup, authentication, and the messages of a session.
 //!
-//! The loop is our own, over pgwire's message types: one read, every whole message carried out,
-//! one write (`connection`). See the README beside this crate for what it guards against.
+//! The message loop (`connection`) is our own, built on pgwire's message types. It reads once, executes every complete
+//! message, and writes once. This crate's README lists the attacks that it guards against.
 
 mod admission;
 mod bind;

@@ -1,4 +1,4 @@
-//! Sockets: TCP and Unix-domain, accepted until the server is told to stop.
+//! Listens on TCP and Unix-domain sockets, and accepts connections until the server stops.
 
 use crate::bind::{INHERITED, SocketFile, bind_sockets};
 use crate::connection::Connection;
@@ -22,7 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 
-/// Connections leave a quarter of the file descriptors, up to so many, to storage. A log that cannot open a file ends the server.
+/// A quarter of the file descriptors, up to this many, is reserved for storage and not used for connections. If the log
+/// cannot open a file, the server stops.
 const MAX_RESERVED_DESCRIPTORS: u64 = 4096;
 
 /// The sockets of one server, bound but not served yet.
@@ -33,8 +34,8 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Binds every address and a socket file `.s.PGSQL.<port>` in every directory. A socket file
-    /// that a dead server left behind is replaced; one that answers is an error.
+    /// Binds every address, and a socket file `.s.PGSQL.<port>` in every directory. A socket file left behind by a dead
+    /// server is replaced. One that accepts connections is an error.
     pub async fn bind(addresses: &[IpAddr], directories: &[PathBuf], port: u16) -> io::Result<Listeners> {
         let workers = Workers::start(std::thread::available_parallelism().map_or(1, usize::from))?;
         let (tcp, unix) = bind_sockets(addresses, directories, port)?;
@@ -44,7 +45,8 @@ impl Listeners {
         Ok(Listeners { tcp, unix: unix.collect::<io::Result<_>>()?, workers })
     }
 
-    /// Copies of the sockets, and their files. While these are held, clients wait in the backlog and are not refused.
+    /// Returns duplicates of the sockets, and their socket files. While these are held, new clients wait in the backlog
+    /// instead of being refused.
     pub fn duplicate(&self) -> io::Result<(Vec<OwnedFd>, Vec<Arc<SocketFile>>)> {
         let sockets =
             self.tcp.iter().map(AsFd::as_fd).chain(self.unix.iter().map(|(listener, _)| listener.as_fd()));
@@ -52,7 +54,8 @@ impl Listeners {
         Ok((sockets, self.unix.iter().map(|(_, file)| file.clone()).collect()))
     }
 
-    /// Has this process use such copies instead of binding their addresses. Closes those of the call before that were not used.
+    /// Makes this process use sockets from [`Listeners::duplicate`] instead of binding their addresses. Closes any
+    /// unused sockets from the previous call.
     pub fn inherit(sockets: Vec<OwnedFd>) {
         *INHERITED.lock() = sockets.into_iter().map(Into::into).collect();
     }
@@ -65,7 +68,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// Who serves the connections, also those that another process has accepted.
+    /// Creates the [`Host`] that serves connections, including those accepted by another process.
     pub fn host(&self, instance: Arc<Instance>, door: Arc<Door>) -> Host {
         Host {
             instance,
@@ -77,8 +80,8 @@ impl Listeners {
         }
     }
 
-    /// Accepts connections, each served by a task of its own, until `stop` completes. The socket
-    /// files are removed then. Connections go on until what is returned is dropped.
+    /// Accepts connections, each served by its own task, until `stop` completes. Then removes the socket files.
+    /// Existing connections continue until the returned workers are dropped.
     pub async fn serve(self, host: Host, stop: impl Future<Output = ()>) -> Workers {
         let mut tasks = tokio::task::JoinSet::new();
         for listener in self.tcp {
@@ -95,45 +98,46 @@ impl Listeners {
     }
 }
 
-/// Takes accepted sockets over.
+/// Serves accepted sockets for one instance.
 #[derive(Clone)]
 pub struct Host {
-    /// The server.
+    /// The database instance.
     pub instance: Arc<Instance>,
     pub(crate) door: Arc<Door>,
-    /// Ports whose connections others serve.
+    /// The ports whose connections are passed to another handler, such as the HTTP server.
     diverted: Vec<(u16, Diversion)>,
     spawner: Spawner,
     handover: Arc<Handover>,
-    /// See [`Host::through`].
+    /// The router that forwards the connections. See [`Host::with_router`].
     router: Option<u16>,
 }
 
 type Diversion = Arc<dyn Fn(OwnedFd, Ends) + Send + Sync>;
 
 impl Host {
-    /// How many short statements may run at once from now on.
+    /// Sets how many short statements may run concurrently.
     pub fn set_workers(&self, workers: usize) {
         self.spawner.set_seats(workers);
     }
 
-    /// How often, since the last call, a connection had its turn while another waited for one.
+    /// Returns how many times, since the last call, a connection's task started to run while another was waiting in a
+    /// queue.
     pub fn take_queued_turns(&self) -> u64 {
         self.spawner.take_queued_turns()
     }
 
-    /// Gives the connections that were accepted on a port to somebody else.
+    /// Passes the connections accepted on `port` to `serve`.
     pub(crate) fn divert(&mut self, port: u16, serve: impl Fn(OwnedFd, Ends) + Send + Sync + 'static) {
         self.diverted.push((port, Arc::new(serve)));
     }
 
-    /// The same host, for a socket that the router of another machine carries.
+    /// Returns a copy of this host for sockets that another machine's router forwards.
     pub fn through(&self, router: Option<u16>) -> Host {
         Host { router, ..self.clone() }
     }
 
-    /// Has the present connections end between transactions: those that pass through a router, or all. Returns whether there
-    /// are any.
+    /// Makes current connections close between transactions: those that pass through `router`, or all if it is `None`.
+    /// Returns whether there are any.
     pub fn drain(&self, router: Option<u16>) -> bool {
         let is_any = self.handover.drain(router);
         if is_any {
@@ -142,26 +146,29 @@ impl Host {
         is_any
     }
 
-    /// Ends all sessions, and returns those that can go on elsewhere.
+    /// Stops all sessions, and returns those that can be resumed on another instance.
     pub async fn hand_over(&self, patience: Duration) -> Departure {
         self.handover.run(&self.instance, patience).await
     }
 
-    /// Keeps the advisory locks and the notifications of sessions that are on their way. Called before this instance runs a
-    /// statement in its new role; [`Host::wait_for_sessions`] must follow.
+    /// Preserves the advisory locks and notifications of the sessions that are being handed over. Call it before this
+    /// instance runs a statement in its new role, and call [`Host::wait_for_sessions`] afterwards.
     pub fn expect_sessions(&self, manifest: &Manifest) {
         self.handover.arrival.expect(&self.instance, Some(manifest.clone()));
     }
 
-    /// Blocks until they have all come, or none has for `patience`. Nothing if another handover has begun meanwhile.
+    /// Blocks until all expected sessions have arrived, or none has arrived for `timeout`. Returns `None` if another
+    /// handover has begun meanwhile.
     pub fn wait_for_sessions(&self, manifest: &Manifest, patience: Duration) -> Option<MoveReport> {
         self.handover.arrival.finish(&self.instance, manifest, patience)
     }
 
-    /// Continues a session that another instance has handed over. Blocks until it listens to its channels.
+    /// Resumes a session that another instance has handed over. Blocks until the session is listening on its channels
+    /// again.
     pub fn resume(&self, socket: OwnedFd, description: &[u8]) -> io::Result<()> {
         let mut luggage = Luggage::decode(description)?;
-        // A client that has gone is found out by the first read. Until then its session counts, since it is waited for.
+        // If the client has disconnected, the first read detects that. The session must still be counted until then,
+        // because the handover waits for it.
         let options = socket2::SockRef::from(&socket);
         let is_tcp = options.local_addr()?.as_socket().is_some();
         options.set_nonblocking(true)?;
@@ -193,7 +200,8 @@ impl Host {
         Ok(())
     }
 
-    /// Serves a socket on the workers. `carried` is the connection that it stands for, if another machine has accepted that.
+    /// Serves an accepted socket on the workers. `forwarded` has the original connection's addresses if another machine
+    /// accepted it.
     pub fn receive(&self, accepted: io::Result<OwnedFd>, carried: Option<Ends>) {
         if let Some(socket) = accepted.as_ref().ok().filter(|socket| is_reserved(socket)) {
             return refuse(socket);
@@ -211,7 +219,7 @@ impl Host {
                 self.spawner
                     .spawn(serve(socket, visitor, self.instance.clone(), self.door.clone(), ticket), lookout);
             }
-            // The client has gone already.
+            // The client has already disconnected.
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
             Err(error) => tracing::warn!(%error, "a connection could not be served"),
         }
@@ -224,13 +232,15 @@ impl Host {
     }
 }
 
-/// The kernel gives out the lowest free number, so the highest ones can be kept without counting.
+/// Whether the socket's descriptor is in the range reserved for storage. The kernel assigns the lowest free number, so
+/// the highest ones can be reserved without counting.
 fn is_reserved(socket: &OwnedFd) -> bool {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     socket.as_raw_fd() as u64 >= limit - MAX_RESERVED_DESCRIPTORS.min(limit / 4)
 }
 
-/// Does not wait for the client's first message, which would keep the descriptor.
+/// Rejects a connection for lack of descriptors. It does not wait for the client's first message, which would keep the
+/// descriptor in use.
 fn refuse(socket: &OwnedFd) {
     tracing::warn!("a connection was refused: the limit on open files is nearly reached");
     let error = PgError::report(
@@ -246,13 +256,13 @@ fn refuse(socket: &OwnedFd) {
 /// The client's and the server's address of a TCP connection.
 pub type Ends = (SocketAddr, SocketAddr);
 
-/// Nothing for a Unix-domain socket.
+/// Returns a socket's client and server addresses, or `None` for a Unix-domain socket.
 pub fn ends_of(socket: &OwnedFd) -> io::Result<Option<Ends>> {
     let socket = socket2::SockRef::from(socket);
     Ok(socket.peer_addr()?.as_socket().zip(socket.local_addr()?.as_socket()))
 }
 
-/// Sets an accepted socket's options. Returns who is behind it, and whether it is a TCP socket.
+/// Sets an accepted socket's options. Returns the client's details, and whether it is a TCP socket.
 pub(crate) fn prepare(accepted: &OwnedFd, carried: Option<Ends>) -> io::Result<(Visitor, bool)> {
     let (own, socket) = (ends_of(accepted)?, socket2::SockRef::from(accepted));
     let origin = own.or(carried).map_or(Origin::Local, |(client, server)| Origin::Host {
@@ -266,8 +276,8 @@ pub(crate) fn prepare(accepted: &OwnedFd, carried: Option<Ends>) -> io::Result<(
     if own.is_some() {
         socket.set_tcp_nodelay(true)?;
     } else if !socket.local_addr()?.is_unnamed() {
-        // An unnamed socket carries a client of another machine. Its peer is our own router.
-        // Tokio is asked because rustix cannot represent the process ID 0 of a peer in another namespace.
+        // An unnamed socket forwards a client of another machine, so its peer is our own router. Tokio is used because
+        // rustix cannot represent the process ID 0 of a peer in another namespace.
         let stream = UnixStream::from_std(accepted.try_clone()?.into())?;
         visitor.peer_uid = stream.peer_cred().ok().map(|peer| peer.uid());
     }
@@ -292,7 +302,7 @@ async fn accept_unix(listener: UnixListener, host: Host) {
     }
 }
 
-/// Out of file descriptors, most likely: accepting again at once would spin.
+/// Logs a failed accept and pauses. The likely cause is a lack of file descriptors, so retrying immediately would spin.
 async fn pause_after(error: io::Error) {
     tracing::warn!(%error, "a connection could not be accepted");
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;

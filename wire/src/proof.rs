@@ -1,4 +1,4 @@
-//! The rules applied to one client, whichever protocol it speaks.
+//! Applies the authentication rules to one client, regardless of its protocol.
 
 use crate::certificate::{Name, names, serial};
 use crate::door::Rules;
@@ -12,10 +12,10 @@ use redoubt_session::scram;
 use redoubt_session::{EncryptionFacts, Instance, LoginSecret, SessionStart};
 use rustls::ServerConnection;
 
-/// What a connection tells of its client.
+/// What is known about a client from its connection: its address, TLS details and operating system user.
 #[derive(Clone)]
 pub struct Visitor {
-    /// Where it comes from.
+    /// The client's transport and address.
     pub origin: Origin,
     encryption: Option<EncryptionFacts>,
     subject: Option<Name>,
@@ -23,18 +23,19 @@ pub struct Visitor {
     pub(crate) peer_uid: Option<u32>,
 }
 
-/// How a client without PostgreSQL's protocol shows who it is.
+/// How a client that does not use PostgreSQL's protocol authenticates.
 #[derive(Clone, Copy)]
 pub enum Proof<'a> {
     /// A password or a token.
     Password(&'a str),
-    /// It has shown this before.
+    /// The credential from an earlier successful login.
     Passed(Credential),
-    /// It has signed its request with a key of the role, which stands in for any password.
+    /// The client signed its request with an access key of the role, which replaces any password.
     Signature,
 }
 
-/// What a login rested on. It opens further sessions only while the role, and its password or the secret of tokens, are the same.
+/// A record of how a login was authenticated. It can open further sessions only while the role, and its password or the
+/// token secret, are unchanged.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Credential {
     method: Method,
@@ -43,12 +44,12 @@ pub struct Credential {
 }
 
 impl Visitor {
-    /// One without TLS.
+    /// Describes a client without TLS.
     pub fn plain(origin: Origin) -> Visitor {
         Visitor { origin, encryption: None, subject: None, peer_uid: None }
     }
 
-    /// One that has finished the handshake.
+    /// Describes a client that has completed the TLS handshake.
     pub fn encrypted(mut origin: Origin, connection: &ServerConnection) -> Visitor {
         if let Origin::Host { tls, .. } = &mut origin {
             *tls = true;
@@ -75,7 +76,7 @@ impl Visitor {
         }
     }
 
-    /// Whether it uses TLS.
+    /// Whether the client uses TLS.
     pub fn is_encrypted(&self) -> bool {
         self.encryption.is_some()
     }
@@ -87,7 +88,7 @@ impl Visitor {
         account.name().to_str().map(String::from)
     }
 
-    /// `SYSTEM_USER` of a login that has passed.
+    /// Returns `SYSTEM_USER` for a successful login.
     pub(crate) fn system_user(&self, method: Method, user: &str) -> Option<String> {
         let identity = match method {
             Method::Trust | Method::Reject => return None,
@@ -124,7 +125,8 @@ impl Visitor {
 }
 
 impl Rules {
-    /// Applies `pg_hba.conf`, checks the certificate, and gives the rule that says what is left to prove.
+    /// Applies `pg_hba.conf` and checks the certificate. Returns the matching rule, which determines the remaining
+    /// authentication.
     pub(crate) fn admit(
         &self,
         instance: &Instance,
@@ -195,9 +197,10 @@ impl Rules {
         Err(invalid(format!("certificate authentication failed for user \"{user}\"")))
     }
 
-    /// VALID UNTIL ends tokens and keys as it ends the password that they stand in for. A directory has its own rules.
+    /// Checks a client's proof of identity. VALID UNTIL expires tokens and access keys just like the password that they
+    /// replace, but does not apply to LDAP.
     ///
-    /// Asking a directory blocks the thread, so a connection's task does that by itself.
+    /// An LDAP check here blocks the thread, so a connection's task performs that check itself instead.
     pub(crate) fn check_proof(
         &self,
         instance: &Instance,

@@ -1,6 +1,8 @@
-//! Readiness of clients' sockets: one edge-triggered epoll instance, which the workers ask themselves.
+//! Readiness notification for client sockets: one edge-triggered epoll instance, which the worker threads poll
+//! themselves.
 //!
-//! Any thread may [`Reactor::poll`]. One at a time, the *sleeper*, may wait there, and others can interrupt it.
+//! Any thread may call [`Reactor::poll`]. One thread at a time, the *sleeper*, may block in epoll, and other threads
+//! can interrupt it.
 
 use parking_lot::{Mutex, RwLock};
 use rustix::buffer::spare_capacity;
@@ -15,7 +17,8 @@ use std::sync::atomic::{AtomicU8, AtomicU32};
 use std::task::{Context, Poll, Waker};
 
 const EVENTS_PER_POLL: usize = 256;
-/// Room to write is asked for only while a write waits: a Unix-domain socket would report it whenever its client reads.
+/// The events that are always watched. Writability is watched only while a write is waiting, because a Unix-domain
+/// socket would report it whenever its client reads.
 const INTEREST: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(EventFlags::ET);
 const INTERRUPT_TOKEN: u64 = u64::MAX;
 
@@ -30,12 +33,12 @@ pub(crate) struct Reactor {
     /// An eventfd. Every write is an edge, so it is never read.
     interrupt: OwnedFd,
     sleeper: AtomicU8,
-    /// By descriptor.
+    /// The registered sockets, indexed by descriptor.
     sources: RwLock<Vec<Option<Arc<Source>>>>,
     registrations: AtomicU32,
 }
 
-/// What a thread has heard and must [`Reactor::dispatch`].
+/// Events that a thread has collected and must pass to [`Reactor::dispatch`].
 pub(crate) struct Events(Vec<Event>);
 
 /// A socket that the reactor watches. Dropping this closes it.
@@ -46,16 +49,17 @@ pub(crate) struct Registration {
 
 struct Source {
     socket: OwnedFd,
-    /// The descriptor, below a serial number: an event may be dispatched when the descriptor is another socket's.
+    /// A serial number in the high half and the descriptor in the low half. The serial number is needed because an
+    /// event may be dispatched after its descriptor has been reused.
     token: u64,
     readiness: Mutex<Readiness>,
 }
 
 struct Readiness {
     is_readable: bool,
-    /// The client sends no more, so no read will block.
+    /// Whether the client has closed its sending side, so that no read will block.
     is_read_closed: bool,
-    /// Kept between waits, since it is nearly always the same.
+    /// The reader's waker. It is kept between waits because it is almost always the same.
     reader: Waker,
     is_reader_waiting: bool,
     writer: Option<Waker>,
@@ -81,7 +85,7 @@ impl Reactor {
         })
     }
 
-    /// Watches a socket that does not block.
+    /// Starts watching a non-blocking socket.
     pub(crate) fn register(self: &Arc<Self>, socket: OwnedFd) -> io::Result<Registration> {
         let token = u64::from(self.registrations.fetch_add(1, Relaxed)) << 32 | socket.as_raw_fd() as u64;
         let readiness = Mutex::new(Readiness {
@@ -108,8 +112,8 @@ impl Reactor {
         self.collect(events, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }));
     }
 
-    /// Waits for events or an interrupt; false if another thread does so already. `may_sleep` is asked when no interrupt can
-    /// be missed any more; if it says no, this only polls.
+    /// Waits for events or an interrupt. Returns false if another thread is already waiting. `may_sleep` is called once
+    /// no interrupt can be missed; if it returns false, this only polls.
     pub(crate) fn sleep(&self, events: &mut Events, may_sleep: impl FnOnce() -> bool) -> bool {
         if self.sleeper.compare_exchange(NOBODY, ASLEEP, SeqCst, SeqCst).is_err() {
             return false;
@@ -127,20 +131,20 @@ impl Reactor {
         self.sleeper.load(SeqCst) != NOBODY
     }
 
-    /// Has the sleeper return, if there is one.
+    /// Wakes the sleeper, if there is one.
     pub(crate) fn interrupt(&self) {
         if self.sleeper.compare_exchange(ASLEEP, INTERRUPTED, SeqCst, SeqCst).is_ok() {
             self.send_interrupt();
         }
     }
 
-    /// Wakes those who wait for these events.
+    /// Wakes the tasks that are waiting for these events.
     pub(crate) fn dispatch(&self, events: &mut Events) {
         let sources = self.sources.read();
         for &Event { flags, data } in &events.0 {
             match sources.get(descriptor_of(data.u64())) {
                 Some(Some(source)) if source.token == data.u64() => self.notify(source, flags),
-                // This thread has taken the edge that was meant for the sleeper.
+                // This thread consumed the interrupt meant for the sleeper, so send it again.
                 _ if data.u64() == INTERRUPT_TOKEN && self.sleeper.load(SeqCst) == INTERRUPTED => {
                     self.send_interrupt()
                 }
@@ -167,7 +171,7 @@ impl Reactor {
         }
     }
 
-    /// The kernel also reports what is ready at this moment.
+    /// Changes the watched events. The kernel also reports those that are already ready.
     fn set_interest(&self, source: &Source, interest: EventFlags) -> io::Result<()> {
         Ok(epoll::modify(&self.epoll, &source.socket, EventData::new_u64(source.token), interest)?)
     }
@@ -183,11 +187,12 @@ impl Reactor {
 }
 
 impl Registration {
-    /// Ready if there may be something to read. That is forgotten before the read, so no event during it is lost. A caller
-    /// that may have left something must [`Registration::keep_readable`].
+    /// Returns ready if there may be data to read. The readable flag is cleared before the read, so that no event
+    /// during the read is lost. A caller that may have left data unread must call [`Registration::keep_readable`].
     pub(crate) fn poll_take_readable(&self, context: &Context<'_>) -> Poll<()> {
         let mut readiness = self.source.readiness.lock();
-        // A timer may overtake an event that nobody has collected yet. Bytes that came in time must win.
+        // A timer may fire before any thread has collected a pending event. Try to read anyway, so that data that
+        // arrived in time wins over the timeout.
         let is_woken_otherwise = std::mem::take(&mut readiness.is_reader_waiting);
         if std::mem::take(&mut readiness.is_readable) || is_woken_otherwise || readiness.is_read_closed {
             return Poll::Ready(());
@@ -208,7 +213,7 @@ impl Registration {
         self.reactor.set_interest(&self.source, INTEREST | EventFlags::OUT)
     }
 
-    /// Whether the reactor has heard that the client sends no more.
+    /// Whether the reactor has seen the client close its sending side.
     pub(crate) fn is_read_closed(&self) -> bool {
         self.source.readiness.lock().is_read_closed
     }
@@ -222,7 +227,8 @@ impl AsFd for Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        // Closing is not enough: the socket of a session that moves has another descriptor.
+        // Closing the descriptor does not remove it from epoll if the session is being handed over, because its socket
+        // has a second descriptor.
         let _was_never_added = epoll::delete(&self.reactor.epoll, &self.source.socket);
         self.reactor.sources.write()[descriptor_of(self.source.token)] = None;
     }

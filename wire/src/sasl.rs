@@ -1,7 +1,7 @@
-//! The server's half of a SCRAM-SHA-256 exchange (RFC 5802, RFC 7677; PostgreSQL's auth-scram.c), without a
-//! socket: a client's message goes in, the answer comes out.
+//! The server side of a SCRAM-SHA-256 exchange (RFC 5802, RFC 7677; PostgreSQL's auth-scram.c). It does no I/O: it
+//! takes a client message and returns the response.
 //!
-//! Who is bound to fail goes through the same steps as everybody else and learns no more at the end.
+//! A login that cannot succeed goes through the same steps as any other, and its failure reveals nothing more.
 
 use redoubt_error::{PgError, PgResult, Severity, code};
 use redoubt_session::scram::{KEY_BYTES, Verifier, from_base64, hmac, to_base64};
@@ -9,52 +9,53 @@ use sha2::{Digest, Sha256};
 
 /// The mechanism without channel binding.
 pub const SCRAM: &str = "SCRAM-SHA-256";
-/// The mechanism with it.
+/// The mechanism with channel binding.
 pub const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS";
-/// The one kind of channel binding there is (RFC 5929, section 4).
+/// The only supported type of channel binding (RFC 5929, section 4).
 const BINDING_TYPE: &str = "tls-server-end-point";
 /// Bytes of randomness in the server's nonce.
 const NONCE_BYTES: usize = 18;
 
-/// What the server knows before the exchange.
+/// The server's stored secret for the user.
 pub struct Secret {
-    /// What proofs are checked against; made up where there is no password.
+    /// The verifier that client proofs are checked against. It is a mock if the user has no password.
     pub verifier: Verifier,
-    /// No proof is good enough: there is no such user, or no password that is valid now.
+    /// Whether authentication must fail regardless of the proof, because the user does not exist or has no currently
+    /// valid password.
     pub doomed: bool,
 }
 
-/// Where the exchange stands.
+/// The state of a SCRAM exchange.
 enum Step {
     First,
     Final { first_bare: String, server_first: String, nonce: String, header: String },
     Over,
 }
 
-/// One exchange.
+/// One SCRAM exchange.
 pub struct Exchange {
     secret: Secret,
     /// The certificate's hash, when the connection is encrypted and has one.
     binding: Option<Vec<u8>>,
-    /// The client has chosen the mechanism with channel binding.
+    /// Whether the client chose the mechanism with channel binding.
     plus: bool,
     step: Step,
 }
 
-/// What to tell the client.
+/// The server's response to a client message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The exchange goes on.
+    /// The exchange continues with this challenge.
     Continue(String),
-    /// The client is who it says.
+    /// Authentication succeeded. Contains the server's final message.
     Success(String),
-    /// It is not.
+    /// Authentication failed.
     Failure,
 }
 
 impl Exchange {
-    /// Starts an exchange by the mechanism that the client has chosen. `binding` is what the server would bind
-    /// to: the hash of its certificate.
+    /// Starts an exchange with the mechanism that the client chose. `binding` is the channel binding data: the hash of
+    /// the server's certificate.
     ///
     /// # Errors
     /// `08P01` for a mechanism that was not offered.
@@ -67,10 +68,11 @@ impl Exchange {
         Ok(Exchange { secret, binding, plus, step: Step::First })
     }
 
-    /// Takes the client's next message.
+    /// Processes the client's next message.
     ///
     /// # Errors
-    /// `08P01` and its kin for a message that breaks the rules; wrong proofs are no error here.
+    /// `08P01` or a related error for a message that violates the protocol. A wrong proof is not an error, but a
+    /// `Failure` response.
     pub fn take(&mut self, message: &[u8]) -> PgResult<Answer> {
         if message.is_empty() {
             return Err(malformed("The message is empty."));
@@ -95,7 +97,8 @@ impl Exchange {
         }
     }
 
-    /// `n,,n=,r=<nonce>` and its variants; answered by the salt and both nonces.
+    /// Handles the client-first message (`n,,n=,r=<nonce>` and its variants), and returns the response with the salt
+    /// and both nonces.
     fn first(&mut self, text: &str, server_nonce: &str) -> PgResult<String> {
         let (flag, rest) = self.read_flag(text)?;
         if rest.starts_with('a') {
@@ -110,7 +113,7 @@ impl Exchange {
             return Err(fatal(code::FEATURE_NOT_SUPPORTED, message));
         }
         let mut reader = Attributes { rest: Some(bare) };
-        // The user is the one that the startup packet has named.
+        // The user name here is ignored in favour of the one in the startup packet.
         reader.named('n')?;
         let client_nonce = reader.named('r')?;
         if !client_nonce.bytes().all(|byte| matches!(byte, 0x21..=0x7e) && byte != b',') {
@@ -131,7 +134,7 @@ impl Exchange {
         Ok(server_first)
     }
 
-    /// The channel-binding flag, and what follows its comma.
+    /// Parses the channel-binding flag. Returns it and the text after its comma.
     fn read_flag<'t>(&self, text: &'t str) -> PgResult<(&'t str, &'t str)> {
         let flag = &text[..text.chars().next().map_or(0, char::len_utf8)];
         let after_flag = |rest: &'t str| {
@@ -143,7 +146,7 @@ impl Exchange {
             "n" | "y" if self.plus => Err(malformed(
                 "The client selected SCRAM-SHA-256-PLUS, but the SCRAM message does not include channel binding data.",
             )),
-            // Somebody between the two has taken the other mechanism off the list.
+            // A man in the middle has removed the channel-binding mechanism from the list.
             "y" if self.binding.is_some() => {
                 let message = "SCRAM channel binding negotiation error";
                 Err(fatal(code::INVALID_AUTHORIZATION_SPECIFICATION, message).detail(
@@ -170,7 +173,7 @@ impl Exchange {
         }
     }
 
-    /// `c=<header and binding>,r=<nonces>,p=<proof>`.
+    /// Parses the client-final message: `c=<header and binding>,r=<nonces>,p=<proof>`.
     fn read_final<'t>(&self, text: &'t str, nonce: &str, header: &str) -> PgResult<Final<'t>> {
         let mut reader = Attributes { rest: Some(text) };
         let mut expected = header.as_bytes().to_vec();
@@ -216,25 +219,25 @@ impl Exchange {
     }
 }
 
-/// The client's last message.
+/// The parsed client-final message.
 struct Final<'t> {
     without_proof: &'t str,
     proof: [u8; KEY_BYTES],
 }
 
-/// Compares in a time that does not depend on where the two differ.
+/// Compares two keys in constant time.
 fn same(left: &[u8; KEY_BYTES], right: &[u8; KEY_BYTES]) -> bool {
     std::hint::black_box(left.iter().zip(right).fold(0, |seen, (a, b)| seen | (a ^ b))) == 0
 }
 
-/// Randomness, in base64: printable and without a comma.
+/// Returns a random nonce in base64, which is printable and contains no comma.
 fn server_nonce() -> PgResult<String> {
     let mut bytes = [0; NONCE_BYTES];
     getrandom::fill(&mut bytes).map_err(|error| PgError::internal(format!("no random numbers: {error}")))?;
     Ok(to_base64(&bytes))
 }
 
-/// A reader of `a=value,b=value`; nothing is left once the last value has been read.
+/// A parser for `a=value,b=value`. `rest` is `None` once the last value has been read.
 struct Attributes<'t> {
     rest: Option<&'t str>,
 }
@@ -282,7 +285,7 @@ impl<'t> Attributes<'t> {
     }
 }
 
-/// The first character, for a message: unprintable ones by number.
+/// Formats the first character of `text` for an error message. An unprintable one is shown in hexadecimal.
 fn shown(text: &str) -> String {
     match text.bytes().next().unwrap_or(0) {
         byte @ 0x21..=0x7e => char::from(byte).to_string(),
@@ -290,7 +293,7 @@ fn shown(text: &str) -> String {
     }
 }
 
-/// A word of the client's, fit for a message.
+/// Shortens and sanitizes client-supplied text for an error message.
 fn shown_text(text: &str) -> String {
     text.chars().take(30).map(|c| if c.is_ascii_graphic() { c } else { '?' }).collect()
 }
@@ -319,7 +322,7 @@ mod tests {
         Exchange::start(mechanism, Secret { verifier, doomed }, binding.map(<[u8]>::to_vec)).unwrap()
     }
 
-    /// RFC 7677's example, its nonce of the server put in place of a random one.
+    /// The example from RFC 7677, with its server nonce in place of a random one.
     #[test]
     fn the_example_of_the_standard() {
         let mut exchange = exchange(SCRAM, false, None);
@@ -334,7 +337,7 @@ mod tests {
         assert_eq!(exchange.take(last.as_bytes()).unwrap(), Answer::Success(signature.into()));
     }
 
-    /// A client that follows the rules, with a password.
+    /// Runs the exchange as a well-behaved client with the given password.
     fn log_in(exchange: &mut Exchange, header: &str, bound: &[u8], password: &str) -> PgResult<Answer> {
         let bare = "n=,r=abc";
         let Answer::Continue(first) = exchange.take(format!("{header}{bare}").as_bytes())? else {

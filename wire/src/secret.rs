@@ -1,4 +1,4 @@
-//! Memory for keys of TLS, and for whatever contains them.
+//! A buffer that is zeroed when it is freed, for TLS keys and any data that contains them.
 
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 pub struct SecretBytes(Zeroizing<Vec<u8>>);
 
 impl SecretBytes {
-    /// Adds some at the end.
+    /// Appends bytes.
     pub fn append(&mut self, bytes: &[u8]) {
         let length = self.len() + bytes.len();
         if length > self.0.capacity() {

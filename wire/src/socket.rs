@@ -1,4 +1,4 @@
-//! A client's socket, which another thread can look at while a statement runs.
+//! A client's socket, which another thread can check for disconnection while a statement runs.
 
 use crate::reactor::{Reactor, Registration};
 use crate::workers::Lookout;
@@ -19,7 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const SCRATCH_BYTES: usize = 64 * 1024;
 
 thread_local! {
-    /// Safe code cannot receive into a caller's uninitialised buffer. Copying what came costs less than clearing all of that.
+    /// A receive buffer. Safe code cannot receive into the caller's uninitialised buffer, and copying the received
+    /// bytes costs less than zeroing that whole buffer.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(SCRATCH_BYTES));
 }
 
@@ -28,16 +29,16 @@ thread_local! {
 pub struct Keepalive(pub [u32; 4]);
 
 impl Keepalive {
-    /// Reads them.
+    /// Reads the values from the settings.
     pub fn of(settings: &Settings) -> Self {
         use Parameter::{TcpKeepalivesCount, TcpKeepalivesIdle, TcpKeepalivesInterval, TcpUserTimeout};
         let parameters = [TcpKeepalivesIdle, TcpKeepalivesInterval, TcpKeepalivesCount, TcpUserTimeout];
         Self(parameters.map(|parameter| u32::try_from(settings.int(parameter)).unwrap_or(0)))
     }
 
-    /// Sets them on a TCP socket.
+    /// Applies the values to a TCP socket.
     pub fn apply(self, socket: &impl AsFd) -> io::Result<()> {
-        // 0 leaves the system's value.
+        // A value of 0 keeps the system default.
         let [idle_s, interval_s, count, timeout_ms] = self.0.map(|value| (value > 0).then_some(value));
         let mut probes = TcpKeepalive::new();
         if let Some(idle_s) = idle_s {
@@ -66,7 +67,7 @@ struct Shared {
 }
 
 impl Socket {
-    /// Gives the reactor a socket that does not block.
+    /// Registers a non-blocking socket with the reactor.
     pub(crate) fn new(reactor: &Arc<Reactor>, socket: OwnedFd, is_tcp: bool) -> io::Result<Socket> {
         Ok(Socket(Arc::new(Shared {
             session: OnceLock::new(),
@@ -75,12 +76,12 @@ impl Socket {
         })))
     }
 
-    /// Another descriptor of it, which keeps the connection open.
+    /// Returns a duplicate of the descriptor, which keeps the connection open.
     pub(crate) fn duplicate(&self) -> io::Result<OwnedFd> {
         self.0.registration.as_fd().try_clone_to_owned()
     }
 
-    /// Names the session that is to end when the client goes.
+    /// Sets the session that must end when the client disconnects, and applies its keepalive settings.
     pub(crate) fn serves(&self, session: &Session) {
         self.0.session.get_or_init(|| session.lifeline());
         if self.0.is_tcp
@@ -90,12 +91,12 @@ impl Socket {
         }
     }
 
-    /// For the watcher of its statements.
+    /// Returns the handle through which the watcher thread checks this socket while a statement runs.
     pub(crate) fn lookout(&self) -> impl Lookout + use<> {
         Arc::downgrade(&self.0)
     }
 
-    /// Reads once. Returns whether that has emptied the socket, so that more bytes will come with an event.
+    /// Reads once. Returns whether that emptied the socket, in which case further data will trigger an event.
     fn receive(&self, buffer: &mut ReadBuf<'_>) -> Result<bool, Errno> {
         let (socket, room) = (&self.0.registration, buffer.remaining());
         if buffer.initialized().len() == buffer.capacity() {
@@ -122,7 +123,7 @@ impl Socket {
 }
 
 impl Lookout for Weak<Shared> {
-    /// Tells the session if its client has gone.
+    /// Notifies the session if its client has disconnected.
     fn look_after(&self, running_for: Duration) {
         let Some(shared) = self.upgrade() else { return };
         if let Some(session) = shared.session.get()

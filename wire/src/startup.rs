@@ -1,8 +1,8 @@
-//! The first packets of a connection, before anybody is authenticated.
+//! The first packets of a connection, before authentication.
 //!
-//! Everything here is bounded: a packet of at most 10,000 bytes, at most `authentication_timeout`
-//! to finish, and an empty buffer before any change of transport, so that bytes sent in the clear
-//! behind an SSLRequest can never be taken for part of the encrypted session (CVE-2021-23214).
+//! Everything here is bounded. A packet has at most 10,000 bytes, and startup must finish within
+//! `authentication_timeout`. The buffer must be empty before any change of transport, so that cleartext sent after an
+//! SSLRequest can never be treated as part of the encrypted session (CVE-2021-23214).
 
 use bytes::{Buf, BufMut, BytesMut};
 use redoubt_error::{PgError, PgResult, Severity, code};
@@ -20,46 +20,47 @@ const GSS_CODE: u32 = 80_877_104;
 /// From this minor version on, a cancel request's secret may be longer than four bytes.
 pub const LONG_SECRET_MINOR: u16 = 2;
 
-/// What the first packets asked for.
+/// The request in a connection's first packets.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// A session.
+    /// Start a session.
     Start(StartupPacket),
-    /// The cancellation of another session's statement.
+    /// Cancel another session's statement.
     Cancel {
         /// `BackendKeyData`'s process id.
         pid: i32,
-        /// Its secret.
+        /// `BackendKeyData`'s secret key.
         secret: CancelSecret,
     },
-    /// Encryption, which the client has been promised.
+    /// Start TLS. The server has already agreed to it.
     Tls,
-    /// The client left, or only probed the port.
+    /// The client disconnected, or was only probing the port.
     Gone,
 }
 
-/// Whether a client may ask for encryption.
+/// How an SSLRequest is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encryption {
-    /// It gets it.
+    /// The request is accepted.
     Offered,
-    /// It is told that there is none.
+    /// The request is declined, because TLS is not available.
     Refused,
-    /// It has it already, and asks for it once too often.
+    /// The connection is already encrypted, so another request is an error.
     Done,
 }
 
 /// A version 3 startup packet.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct StartupPacket {
-    /// Minor protocol version asked for.
+    /// The requested minor protocol version.
     pub minor: u16,
     /// Name and value pairs in order, `user` and `database` among them.
     pub parameters: Vec<(String, String)>,
 }
 
 impl StartupPacket {
-    /// Takes out a later version and options of the protocol. Returns the `NegotiateProtocolVersion` that says so, if any.
+    /// Removes protocol options from the packet and lowers an unsupported minor version. Returns the
+    /// `NegotiateProtocolVersion` message that reports this, if one is needed.
     pub fn negotiate(&mut self) -> Option<BytesMut> {
         let options: Vec<_> = self.parameters.extract_if(.., |(name, _)| name.starts_with("_pq_.")).collect();
         if options.is_empty() && self.minor <= newest_minor() {
@@ -85,8 +86,8 @@ impl StartupPacket {
     }
 }
 
-/// Reads packets until one opens a session, cancels one, asks for encryption and may have it, or the client
-/// goes. GSS requests, and SSL requests without a certificate, are answered with `N`.
+/// Reads packets until one starts a session, cancels a statement or is an accepted SSLRequest, or until the client
+/// disconnects. GSS requests, and SSL requests when there is no certificate, are answered with `N`.
 pub async fn open<S>(stream: &mut S, buffer: &mut BytesMut, encryption: Encryption) -> PgResult<Opening>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -116,12 +117,12 @@ where
     }
 }
 
-/// 08006 for a client that went away.
+/// Returns the 08006 error for a client that has disconnected.
 pub fn connection_lost(error: std::io::Error) -> PgError {
     PgError::report(Severity::Fatal, code::CONNECTION_FAILURE, format!("connection to client lost: {error}"))
 }
 
-/// One packet without its length; `None` at a clean end of the stream.
+/// Reads one packet, without its length field. Returns `None` at a clean end of the stream.
 async fn read_packet<S>(stream: &mut S, buffer: &mut BytesMut) -> PgResult<Option<BytesMut>>
 where
     S: AsyncRead + Unpin,
@@ -200,7 +201,7 @@ fn take_cstring(body: &mut &[u8]) -> PgResult<String> {
 mod tests {
     use super::*;
 
-    /// A stream that has been closed for writing by the client after `input`.
+    /// Reads the initial request from a stream that the client closes after sending `input`.
     async fn open_with(input: &[u8]) -> (Result<Opening, String>, Vec<u8>) {
         open_under(input, Encryption::Refused).await
     }

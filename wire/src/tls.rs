@@ -1,5 +1,5 @@
-//! TLS towards clients: the certificate and key of `ssl_cert_file` and `ssl_key_file`, and what SCRAM binds a
-//! channel to.
+//! TLS for client connections: the certificate and key from `ssl_cert_file` and `ssl_key_file`, and the data for SCRAM
+//! channel binding.
 
 mod cipher;
 mod keys;
@@ -31,19 +31,19 @@ use x509_cert::der::asn1::ContextSpecific;
 use x509_cert::der::{Encode, SliceReader, TagNumber};
 use x509_cert::spki::AlgorithmIdentifierRef;
 
-/// libpq before 18 may read as little as this at a time, and then polls the socket. The rest of a longer record would lie
-/// unseen in its TLS library.
+/// The maximum size of a TLS record. libpq before version 18 may read only this much at a time before it polls the
+/// socket again, and the rest of a longer record would sit unnoticed in its TLS library.
 const MAX_RECORD_BYTES: usize = 8192;
-/// The name of PostgreSQL's protocol in a handshake.
+/// The ALPN name of PostgreSQL's protocol.
 const ALPN_PROTOCOL: &[u8] = b"postgresql";
-/// The first byte of a handshake. No startup packet is long enough to begin with it.
+/// The first byte of a TLS handshake. No startup packet is long enough for its length field to begin with this byte.
 pub(crate) const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// A certificate, its key, and the ways to use them: TLS 1.2 and 1.3.
+/// The server's TLS configuration: its certificate and key, for TLS 1.2 and 1.3.
 #[derive(Clone)]
 pub struct Tls {
     config: Arc<ServerConfig>,
-    /// The same with [`ALPN_PROTOCOL`].
+    /// The same configuration with [`ALPN_PROTOCOL`] enabled.
     alpn_config: Arc<ServerConfig>,
     binding: Option<Vec<u8>>,
     /// `redoubt.movable_tls`.
@@ -51,12 +51,12 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads PEM files: the server's certificate with its chain, and its key; who signs clients' certificates, and
-    /// which of those are revoked. Unless `is_movable`, rustls serves sessions after their handshakes too.
+    /// Loads PEM files: the server's certificate chain and key, the authorities that sign client certificates, and the
+    /// revocation lists. If `is_movable` is false, rustls also handles a session's records after the handshake.
     ///
     /// # Errors
-    /// A sentence that names the file, as PostgreSQL words it: unreadable, not PEM, a key that others may read,
-    /// a key that does not belong to the certificate.
+    /// Returns a sentence in PostgreSQL's wording that names the file, if it is unreadable or not PEM, or if the key is
+    /// readable by others or does not match the certificate.
     pub fn load(
         certificate: &Path,
         key: &Path,
@@ -79,7 +79,7 @@ impl Tls {
             .map_err(|error| error.to_string())?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
-        // A resumed session would log in without a look at the client's certificate, which may have expired.
+        // Disable TLS session resumption, which would skip checking the client's certificate, even if that has expired.
         (config.session_storage, config.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
         config.max_fragment_size = Some(MAX_RECORD_BYTES);
         let mut alpn_config = config.clone();
@@ -87,15 +87,16 @@ impl Tls {
         Ok(Tls { config: config.into(), alpn_config: alpn_config.into(), binding, is_movable })
     }
 
-    /// The certificate's hash by RFC 5929, section 4.1; nothing for a signature that the section does not cover.
+    /// Returns the certificate's hash for channel binding (RFC 5929, section 4.1), or `None` for a signature algorithm
+    /// that the section does not cover.
     pub fn binding(&self) -> Option<&[u8]> {
         self.binding.as_deref()
     }
 
-    /// The handshake of a connection that never moves, such as that of an HTTP client.
+    /// Performs the handshake of a connection that is never handed over, such as an HTTP client's.
     ///
     /// # Errors
-    /// Those of the handshake and of the socket.
+    /// Fails on a handshake or socket error.
     pub async fn accept<S>(&self, stream: S) -> std::io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -103,8 +104,8 @@ impl Tls {
         TlsAcceptor::from(self.config().clone()).accept(stream).await
     }
 
-    /// The handshake of a session. `is_direct`: without an SSLRequest, so that only ALPN tells that the client means to reach
-    /// a database.
+    /// Performs the handshake of a SQL session. `is_direct` means that there was no SSLRequest, so only ALPN shows that
+    /// the client intends to reach a database.
     pub(crate) async fn accept_session(
         &self,
         mut stream: BufReader<Socket>,
@@ -132,7 +133,8 @@ impl Tls {
     }
 }
 
-/// Compares key and certificate itself, because rustls reads no certificate of X.509 version 1.
+/// Loads the key and checks that it matches the certificate. The comparison is done here because rustls cannot parse
+/// X.509 version 1 certificates.
 fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -153,7 +155,8 @@ fn certified_key(
     }
 }
 
-/// A client may come without a certificate; `pg_hba.conf` says whether that will do.
+/// Builds the verifier for client certificates. It allows a client without a certificate, and leaves that decision to
+/// `pg_hba.conf`.
 fn client_verifier(
     authorities: &Path,
     revoked: Option<&Path>,
@@ -178,7 +181,7 @@ fn read_pem<T: PemObject>(path: &Path, what: &str) -> Result<Vec<T>, String> {
         .map_err(|error| format!("could not load {what} file \"{}\": {error}", path.display()))
 }
 
-/// What is told of an encrypted connection.
+/// Returns the names of an encrypted connection's TLS version and cipher suite.
 pub fn version_and_cipher(connection: &ServerConnection) -> (String, String) {
     let version = match connection.protocol_version() {
         Some(rustls::ProtocolVersion::TLSv1_2) => "TLSv1.2".to_string(),
@@ -186,11 +189,11 @@ pub fn version_and_cipher(connection: &ServerConnection) -> (String, String) {
         other => format!("{other:?}"),
     };
     let suite = connection.negotiated_cipher_suite().map(|suite| format!("{:?}", suite.suite()));
-    // The standard's names; rustls sets TLS 1.3's apart from the older ones.
+    // Use the standard suite names. rustls gives the TLS 1.3 suites a different prefix.
     (version, suite.unwrap_or_default().replace("TLS13_", "TLS_"))
 }
 
-/// A key that others can read is no secret (PostgreSQL's check_ssl_key_file_permissions).
+/// Rejects a key file that other users can access, like PostgreSQL's check_ssl_key_file_permissions.
 fn check_key_file(path: &Path) -> Result<(), String> {
     let shown = path.display();
     let metadata = std::fs::metadata(path)
@@ -205,8 +208,8 @@ fn check_key_file(path: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// The hash that `tls-server-end-point` means: by the hash function of the certificate's own signature, SHA-256
-/// where that one is weaker.
+/// Computes the certificate hash for `tls-server-end-point`. It uses the hash function of the certificate's own
+/// signature, or SHA-256 if that function is weaker.
 fn end_point_hash(certificate: &[u8]) -> Option<Vec<u8>> {
     let parsed = crate::certificate::parse(certificate)?;
     let signature = parsed.signature_algorithm();

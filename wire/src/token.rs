@@ -1,20 +1,21 @@
-//! Short-lived tokens: `redoubt2.ISSUED.EXPIRY.SIGNATURE`, where the signature is an HMAC of the rest and the role. Earlier
-//! releases issued `redoubt1.EXPIRY.SIGNATURE`.
+//! Short-lived authentication tokens: `redoubt2.ISSUED.EXPIRY.SIGNATURE`, where the signature is an HMAC of the other
+//! fields and the role. Earlier releases issued `redoubt1.EXPIRY.SIGNATURE`.
 
 use redoubt_session::scram::hmac;
 use std::time::SystemTime;
 
-/// How far the clock that issued a token may be ahead. Beyond that the token would outlast its lifetime by too much.
+/// How far ahead the clock that issued a token may be. With more skew, the token would stay valid for too long beyond
+/// its lifetime.
 const MAX_SKEW_S: u64 = 300;
 const MAX_LIFETIME_S: u64 = 86_400;
 
-/// A token that is good for a role from now on for so long.
+/// Issues a token for a role that is valid for `lifetime_s` seconds from now.
 pub fn issue(secret: &str, role: &str, lifetime_s: u64) -> String {
     let now_s = now_s();
     signed(secret, role, &format!("redoubt2.{now_s}.{}", now_s + lifetime_s))
 }
 
-/// The error is the cause, which the client may know.
+/// Verifies a token for a role. The error gives the reason, and is safe to send to the client.
 pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(), &'static str> {
     let (head, _) = token.rsplit_once('.').unwrap_or_default();
     let (issued_s, expiry_s) = validity_s(head).ok_or("the password is not a token")?;
@@ -27,17 +28,17 @@ pub(crate) fn check(secret: Option<&str>, role: &str, token: &str) -> Result<(),
     if now_s() < expiry_s { Ok(()) } else { Err("the token has expired") }
 }
 
-/// Compares digests, so that the time taken tells nothing of what is expected.
+/// Compares two secrets by their digests, so that the timing reveals nothing about the expected value.
 pub fn is_same(expected: &[u8], given: &[u8]) -> bool {
     hmac(expected, &[given]) == hmac(expected, &[expected])
 }
 
-/// Two lower-case digits for each byte.
+/// Encodes bytes as lower-case hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// 256 random bits, in digits.
+/// Returns 256 random bits in hexadecimal.
 pub fn new_secret() -> String {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).expect("the operating system provides randomness");

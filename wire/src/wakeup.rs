@@ -1,10 +1,10 @@
-//! Waking a connection that waits for its client, because its session has been interrupted.
+//! Wakes a connection that is waiting for client input when its session is interrupted.
 
 use futures_util::task::AtomicWaker;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
-/// A signal for one waiter, which stays raised until that has seen it. A wait that ends otherwise has nothing to undo.
+/// A signal for a single waiter, which stays raised until the waiter has seen it. A cancelled wait needs no cleanup.
 #[derive(Default)]
 pub(crate) struct Wakeup {
     is_raised: AtomicBool,
@@ -17,7 +17,7 @@ impl Wakeup {
         self.waker.wake();
     }
 
-    /// Lowers it, and says whether it was raised.
+    /// Clears the signal, and returns whether it was raised.
     #[inline]
     pub(crate) fn take(&self) -> bool {
         self.is_raised.load(Ordering::SeqCst) && self.is_raised.swap(false, Ordering::SeqCst)

@@ -1,15 +1,16 @@
-//! The threads that serve connections.
+//! The thread pool that serves connections.
 //!
-//! A connection is a task, and its statements run inside a poll of that task: a *turn*. There are as many *seats* as
-//! cores, each with a queue. A seated thread takes turns from its queue, then from the others, and then waits for the sockets
-//! itself, so that a short statement is read, run and answered by one thread. A long turn keeps its thread and loses its
-//! seat to another one. A watcher sees to that from outside: the running code need not cooperate.
+//! A connection is a task, and its statements execute inside one poll of that task, called a *run*. There is one
+//! *worker slot* per core, each with a run queue. A thread that holds a slot runs tasks from its own queue, then from
+//! the others, and then waits for the sockets itself, so a short statement is read, executed and answered by one
+//! thread. A long run keeps its thread, but loses its slot to another thread. A watcher thread enforces that from
+//! outside, so the running code need not cooperate.
 //!
-//! No wake-up is lost, because both sides write before they read, in one total order (`SeqCst`). Whoever queues a task then
-//! looks for a sleeper or a vacant seat. Whoever becomes the sleeper, arrives, vacates a seat or begins a turn then looks at
-//! the queues. Locks are taken in the order: the pool's state, then a thread's turn or a queue.
+//! No wakeup is lost, because both sides write before they read, in one total order (`SeqCst`). A thread that queues a
+//! task then checks for a sleeper or a free slot. A thread that becomes the sleeper, is given a slot, releases one or
+//! begins a run then checks the queues. The lock order is: the pool's state, then a thread's current run or a queue.
 //!
-//! Tokio supplies timers only. Its scheduler cannot take a core from a task that does not offer it.
+//! Tokio supplies only timers, because its scheduler cannot preempt a task that does not yield.
 
 mod queues;
 mod seats;
@@ -35,30 +36,31 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{EnterGuard, Runtime};
 use watcher::{Activity, Pace};
 
-/// A turn of this length is worth waking another thread for the sockets meanwhile.
+/// A run of at least this length justifies waking another thread to poll the sockets meanwhile.
 const WORTH_A_THREAD_US: u64 = 100;
-/// The sockets and the queues of vacant seats are asked after so many turns in a seat, even if its queue is never empty.
+/// The sockets and the queues of free slots are polled after this many runs in a slot, even if its own queue never
+/// empties.
 const TURNS_BETWEEN_POLLS: u64 = 256;
-/// How long a server that stops waits for running statements.
+/// How long a stopping server waits for running statements.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
-/// Statements nest as deeply as PostgreSQL's do.
+/// The stack size of worker threads, which lets statements nest as deeply as in PostgreSQL.
 pub const STACK_BYTES: usize = 16 << 20;
 
 type Runnable = async_task::Runnable<Arc<Job>>;
 
-/// What is known of a task from outside.
+/// A task's metadata, which other threads can read.
 struct Job {
     id: u64,
-    /// Its last turn took [`WORTH_A_THREAD_US`] or more.
+    /// Whether the task's last run took [`SLOW_RUN_US`] or longer.
     was_slow: AtomicBool,
-    /// Where it had that turn.
+    /// The worker slot of the task's last run.
     seat: AtomicUsize,
     lookout: Box<dyn Lookout>,
 }
 
-/// The watcher's way to a task that is in a turn.
+/// The watcher thread's interface to a running task.
 pub(crate) trait Lookout: Send + Sync + 'static {
-    /// Called at most once in a round of the watcher during a long turn, with how long that has lasted.
+    /// Called during a long run, at most once per watcher round, with the run's duration so far.
     fn look_after(&self, _running_for: Duration) {}
 
     fn session(&self) -> Option<redoubt_session::Lifeline> {
@@ -66,7 +68,7 @@ pub(crate) trait Lookout: Send + Sync + 'static {
     }
 }
 
-/// The threads of one server. Dropping this waits for the turns that run, then drops the connections that are left.
+/// The worker threads of one server. Dropping this waits for the running tasks, then drops the remaining connections.
 pub struct Workers(Arc<Pool>);
 
 /// Starts tasks on [`Workers`].
@@ -78,19 +80,20 @@ struct Pool {
     reactor: Arc<Reactor>,
     activity: Activity,
     state: Mutex<State>,
-    /// How many more threads may have a seat; negative after the limit was lowered. Changed under the mutex.
+    /// How many more threads may take a slot. It is negative after the limit was lowered. Changed only under the mutex.
     room: AtomicIsize,
-    /// A thread has been given a seat and has not looked at the queues yet.
+    /// Whether a thread has been given a slot and has not checked the queues yet.
     is_arriving: AtomicBool,
-    /// Somebody waits for [`Pool::calmed`].
+    /// Whether the pool is stopping, and a thread is waiting on [`Pool::worker_idle`].
     is_stopping: AtomicBool,
     is_over: AtomicBool,
     admission: Arc<Admission>,
-    /// One thread for timers, and for sockets to LDAP servers. None only while the pool is dropped.
+    /// A one-thread runtime for timers and for sockets to LDAP servers. It is `None` only while the pool is being
+    /// dropped.
     timers: Option<Runtime>,
-    /// The watcher sleeps on this.
+    /// The condition variable that the watcher sleeps on.
     pace_changed: Condvar,
-    /// A thread has run out of work.
+    /// Notified when a thread runs out of work.
     calmed: Condvar,
 }
 
@@ -100,22 +103,22 @@ struct State {
     tasks: HashMap<u64, async_task::Task<(), Arc<Job>>>,
     next_id: u64,
     workers: Vec<Arc<Worker>>,
-    /// Threads that wait for a seat; the last is the warmest.
+    /// The threads waiting for a slot. The last one ran most recently, so its caches are the warmest.
     idle: Vec<(Arc<Worker>, Thread)>,
-    /// By seat.
+    /// The thread that holds each slot.
     holders: Vec<Option<Arc<Worker>>>,
-    /// The seats without a holder.
+    /// The slots that no thread holds.
     vacant: Vec<usize>,
-    /// How many seats may have one.
+    /// The maximum number of slots that may be held at once.
     seat_limit: usize,
     pace: Pace,
     shortage: shortage::Shortage,
 }
 
-/// What is known of a thread from outside.
+/// A worker thread's state, which other threads can read.
 #[repr(align(64))]
 struct Worker {
-    /// Changed under the pool's mutex.
+    /// The slot that the thread holds, or `NO_SLOT`. Changed only under the pool's mutex.
     seat: AtomicUsize,
     turn: Mutex<Option<Turn>>,
 }
@@ -129,16 +132,16 @@ struct Turn {
 thread_local! {
     /// The pool that this thread works for.
     static WORKER: OnceCell<(Arc<Pool>, Arc<Worker>)> = const { OnceCell::new() };
-    /// The seat that gets the tasks which this thread wakes, while it dispatches the sockets' events.
+    /// While this thread dispatches socket events, the slot whose queue receives the tasks that it wakes.
     static DISPATCHING_TO: Cell<Option<usize>> = const { Cell::new(None) };
-    /// False once the running turn is known to have no seat.
+    /// False once the current run is known to have lost its slot.
     static MAY_BE_SEATED: Cell<bool> = const { Cell::new(false) };
-    /// See [`is_lone_turn`].
+    /// See [`is_only_active_connection`].
     static IS_LONE: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Workers {
-    /// Starts the watcher. Threads for `seats` turns at once come when there is work.
+    /// Starts the pool with `slots` worker slots. Only the watcher starts now; worker threads start when there is work.
     pub(crate) fn start(seats: usize) -> io::Result<Workers> {
         redoubt_session::set_blocking_hook(|| leave_seat(false));
         let reactor = Arc::new(Reactor::new()?);
@@ -179,7 +182,7 @@ impl Drop for Workers {
         self.0.is_stopping.store(true, SeqCst);
         let mut state = self.0.state.lock();
         self.0.calmed.wait_while_until(&mut state, is_busy, deadline);
-        // A task that is dropped gets one more turn, in which its future is.
+        // A dropped task is run once more, to drop its future.
         let tasks = std::mem::take(&mut state.tasks);
         MutexGuard::unlocked(&mut state, || drop(tasks));
         self.0.calmed.wait_while_until(&mut state, is_busy, deadline);
@@ -191,7 +194,7 @@ impl Drop for Workers {
 }
 
 impl Spawner {
-    /// At most as many as at the start.
+    /// Sets the number of usable worker slots, up to the number that the pool started with.
     pub(crate) fn set_seats(&self, seats: usize) {
         let mut state = self.0.state.lock();
         state.seat_limit = seats.clamp(1, state.holders.len());
@@ -208,12 +211,12 @@ impl Spawner {
         self.0.timers.as_ref().map(Runtime::enter)
     }
 
-    /// Where the workers wait for sockets.
+    /// Returns the reactor in which the workers wait for sockets.
     pub(crate) fn reactor(&self) -> &Arc<Reactor> {
         &self.0.reactor
     }
 
-    /// Runs a task.
+    /// Spawns a task.
     pub(crate) fn spawn(&self, future: impl Future<Output = ()> + Send + 'static, lookout: impl Lookout) {
         let mut state = self.0.state.lock();
         let id = state.next_id;
@@ -235,7 +238,7 @@ impl Spawner {
     }
 }
 
-/// A task's entry in [`State::tasks`], which goes however the task ends.
+/// A guard that removes a task from [`State::tasks`], however the task ends.
 struct Entry(Arc<Pool>, u64);
 
 impl Drop for Entry {
@@ -256,13 +259,14 @@ impl Pool {
     fn schedule(self: &Arc<Self>, runnable: Runnable, info: ScheduleInfo) {
         let dispatching_to = DISPATCHING_TO.get();
         self.queues.push(dispatching_to.unwrap_or_else(|| runnable.metadata().seat.load(Relaxed)), runnable);
-        // A thread that dispatches, or has just run the task, looks at the queues next.
+        // A thread that is dispatching events, or has just run the task, checks the queues next, so no other thread
+        // needs waking.
         if dispatching_to.is_none() && !info.woken_while_running {
             self.find_help(false);
         }
     }
 
-    /// The life of a thread, which begins with a seat.
+    /// The main loop of a worker thread, which starts out holding a slot.
     fn work(self: &Arc<Self>, worker: &Arc<Worker>) {
         WORKER.with(|own| {
             own.get_or_init(|| (self.clone(), worker.clone()));
@@ -289,7 +293,7 @@ impl Pool {
         worker.seat().filter(|_| self.room.load(Relaxed) >= 0)
     }
 
-    /// Until the queues are empty, the seat is lost, or a poll was due.
+    /// Runs tasks until the queues are empty, the slot is lost, or it is time to poll the sockets.
     fn take_turns(self: &Arc<Self>, worker: &Worker, seat: usize, events: &mut Events) {
         let mut time_us = now_us();
         while self.queues.turns_since_poll(seat) < TURNS_BETWEEN_POLLS {
@@ -299,12 +303,13 @@ impl Pool {
                 return;
             }
         }
-        // A seat stays vacant if the limit is low, or the system has no thread for it.
+        // Take over the queues of free slots. A slot stays free if the limit is low, or if the system cannot start a
+        // thread for it.
         self.state.lock().vacant.iter().for_each(|vacant| self.queues.move_all(*vacant, seat));
         self.poll_sockets(seat, events);
     }
 
-    /// Returns the time of its end.
+    /// Runs one task, and returns the time at which the run ended.
     fn take_turn(self: &Arc<Self>, worker: &Worker, seat: usize, runnable: Runnable, since_us: u64) -> u64 {
         let job = runnable.metadata();
         job.seat.store(seat, Relaxed);
@@ -331,7 +336,7 @@ impl Pool {
         end_us
     }
 
-    /// Waits until there may be work. False if another thread waits already, and this one is not needed.
+    /// Waits until there may be work. Returns false if another thread is already waiting, so this one is not needed.
     fn wait_for_sockets(&self, seat: usize, events: &mut Events) -> bool {
         let may_sleep = || {
             if self.is_stopping.load(SeqCst) {
@@ -344,7 +349,8 @@ impl Pool {
             self.dispatch(seat, events);
             return true;
         }
-        // Under load the sleeper is on its way back, and this thread would be called again at once.
+        // Under load the sleeper is about to wake up, and this thread would be needed again immediately, so poll
+        // instead of parking.
         if self.activity.is_crowded(now_us()) {
             self.poll_sockets(seat, events);
         }
@@ -366,13 +372,13 @@ impl Pool {
 
 impl Drop for Pool {
     fn drop(&mut self) {
-        // The last owner may be a task of another runtime, where a plain drop is refused.
+        // The last owner may be a task of another runtime, where dropping a runtime normally would panic.
         self.timers.take().into_iter().for_each(Runtime::shutdown_background);
     }
 }
 
-/// The running turn is about to wait. It gives its seat up if somebody has a use for it; if not, nobody is woken, and
-/// the watcher takes the seat should the wait be long.
+/// Called when the current run is about to block. Releases the thread's slot if another thread could use it. Otherwise
+/// no thread is woken, and the watcher takes the slot if the wait is long.
 fn leave_seat(waits_for_socket: bool) {
     if !MAY_BE_SEATED.get() {
         return;
@@ -390,23 +396,23 @@ fn leave_seat(waits_for_socket: bool) {
     });
 }
 
-/// The monotonic clock as a number, which fits an atomic and is cheap to compare.
+/// Returns the monotonic clock in microseconds, which fits in an atomic and is cheap to compare.
 fn now_us() -> u64 {
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec as u64 * 1_000_000 + now.tv_nsec as u64 / 1_000
 }
 
-/// Whether this thread runs the turn of the only connection that has had any lately, so that it has nothing else to do.
+/// Whether this thread is running the only recently active connection, and so has nothing else to do.
 pub fn is_lone_turn() -> bool {
     IS_LONE.get()
 }
 
-/// The queue for transactions of the pool that this thread works for.
+/// Returns the admission queue of the pool that this thread belongs to.
 pub(crate) fn admission() -> Option<Arc<Admission>> {
     WORKER.with(|worker| Some(worker.get()?.0.admission.clone()))
 }
 
-/// Completes a future in the middle of a turn. The seat is given up only if the future has to wait.
+/// Blocks on a future in the middle of a run. The thread's slot is released only if the future has to wait.
 pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
     struct Unpark(Thread);
     impl Wake for Unpark {
@@ -414,7 +420,7 @@ pub(crate) fn wait_for<T>(future: impl Future<Output = T>) -> T {
             self.0.unpark();
         }
     }
-    // In the depth of a statement there may be no stack for other work.
+    // Deep inside a statement there may not be enough stack left for other work.
     IS_LONE.set(false);
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut future = std::pin::pin!(future);
@@ -447,7 +453,7 @@ mod tests {
         for _ in 0..8 {
             let (all, done) = (all.clone(), done.clone());
             let task = async move {
-                // Timers are served too while the others hold their threads.
+                // Timers also keep working while the other tasks block their threads.
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 done.send(all.wait()).expect("the test waits");
             };

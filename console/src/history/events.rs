@@ -1,7 +1,8 @@
-//! Failovers, restarts, repairs, backups and throttling (decision 77).
+//! The cluster's event log: failovers, restarts, repairs, backups and throttling (decision 77).
 //!
-//! Each instance has the newest events of all instances in memory, and the writer saves them. So an event outlives the
-//! instance that it tells of. Each kind has a ring of pages of its own, so that a frequent kind does not push out a rare one.
+//! Each instance keeps the newest events of all instances in memory, and the writer saves them, so an event outlives
+//! the instance that it describes. Each kind has its own ring of pages, so that a frequent kind does not push out a
+//! rare one.
 
 use super::{PAGE_BYTES, Pages, to_json};
 use parking_lot::Mutex;
@@ -16,13 +17,14 @@ use std::sync::Arc;
 /// How many events of each kind stay in memory.
 const RECENT_PER_KIND: usize = 32;
 const PAGES_PER_KIND: u64 = 8;
-/// Slot 0 has the [`LastWriter`]. The rings follow.
+/// The slot that stores the [`LastWriter`]. The rings use the slots after it.
 const WRITER_SLOT: u64 = 0;
-/// A message that an instance repeats within this time is counted, and not listed again.
+/// If an instance repeats a message within this time, the existing event's count is increased instead of adding a new
+/// event.
 const REPEAT_MS: u64 = 90_000;
 const MAX_TEXT_BYTES: usize = 400;
 
-/// What an event is about. The order is stored.
+/// The category of an event. The order of the variants is part of the storage format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
@@ -32,25 +34,25 @@ pub enum EventKind {
     Restart,
     /// Storage nodes fail and return, and segments are replaced.
     Repair,
-    /// Base backups, snapshots, drills and the archive's failures.
+    /// Base backups, snapshots, restore tests and archiving failures.
     Backup,
     /// Writes are slowed down or stopped.
     Throttling,
 }
 
-/// As in the log.
+/// The severity of an event, with the same meaning as in the server log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventLevel {
     /// Nothing is wrong.
     Info,
-    /// Something has failed, and the cluster copes.
+    /// Something has failed, but the cluster tolerates it.
     Warning,
-    /// An operator should look.
+    /// The event needs an operator's attention.
     Error,
 }
 
-/// Its JSON is stored and sent between releases: a field that is added needs a default.
+/// One entry of the event log. Its JSON is stored and exchanged between releases, so a new field needs a default.
 #[derive(Clone, Serialize, Deserialize)]
 struct Event {
     id: u64,
@@ -58,17 +60,17 @@ struct Event {
     level: EventLevel,
     instance: String,
     message: String,
-    /// That of the last repetition.
+    /// The detail text of the most recent occurrence.
     detail: String,
-    /// Milliseconds since 1970.
+    /// The time of the first occurrence, in milliseconds since 1970.
     first_ms: u64,
     last_ms: u64,
-    /// Of two versions of an event, the later has the higher count.
+    /// The number of occurrences. Of two versions of an event, the newer one has the higher count.
     count: u64,
-    /// This process has recorded it.
+    /// Whether this process recorded the event.
     #[serde(skip)]
     is_own: bool,
-    /// This process has saved it, or has found it saved.
+    /// Whether this process has saved the event or found it already saved.
     #[serde(skip)]
     is_saved: bool,
 }
@@ -80,16 +82,16 @@ pub struct RecentEvents(Mutex<Recent>);
 #[derive(Default)]
 struct Recent {
     instance: String,
-    /// In the order of their arrival.
+    /// The events, in order of arrival.
     events: Vec<Event>,
 }
 
-/// The writer that has last saved events.
+/// The writer that most recently saved events.
 #[derive(Serialize, Deserialize)]
 pub struct LastWriter {
-    /// Its name.
+    /// The writer's instance name.
     pub instance: String,
-    /// Whether it has recorded its stop.
+    /// Whether the writer recorded that it stopped.
     pub has_stopped: bool,
 }
 
@@ -99,7 +101,7 @@ pub struct EventLog {
     pages: Box<dyn Pages>,
 }
 
-/// A page of a ring. Pages are numbered, since the clock may be set back.
+/// One page of an event ring. Pages are ordered by a sequence number, not by time, because the clock may be set back.
 #[derive(Default, Serialize, Deserialize)]
 struct EventPage {
     number: u64,
@@ -109,7 +111,7 @@ struct EventPage {
 impl EventKind {
     const ALL: [Self; 5] = [Self::Failover, Self::Restart, Self::Repair, Self::Backup, Self::Throttling];
 
-    /// The kind with this name in lower case.
+    /// Returns the kind with this lower-case name.
     pub fn named(name: &str) -> Option<Self> {
         serde_json::from_value(name.into()).ok()
     }
@@ -120,7 +122,7 @@ impl EventKind {
 }
 
 impl RecentEvents {
-    /// Names this process's instance, also in the events that it has recorded already.
+    /// Sets this process's instance name, and fills it in on events that were recorded earlier.
     pub fn set_instance(&self, name: &str) {
         let mut recent = self.0.lock();
         recent.instance = name.into();
@@ -165,8 +167,9 @@ impl RecentEvents {
 }
 
 impl Recent {
-    /// All instances drop the same events, so that their lists become equal. One that is just being recorded stays, even if
-    /// the clock was set back.
+    /// Adds an event, evicting the oldest of its kind if there are too many. All instances evict the same events, so
+    /// that their lists converge. An event that this process is recording is never the one evicted, even if the clock
+    /// was set back.
     fn add(&mut self, event: Event) {
         if self.events.iter().any(|known| known.covers(&event)) {
             return;
@@ -191,15 +194,15 @@ impl Event {
 }
 
 impl EventLog {
-    /// Reads and writes nothing yet.
+    /// Creates the event log without doing any I/O.
     pub fn new(recent: Arc<RecentEvents>, pages: Box<dyn Pages>) -> Self {
         Self { recent, pages }
     }
 
-    /// Saves the events that are not saved yet, and says whether there were any. For one thread of the writer.
+    /// Saves the unsaved events and returns whether there were any. Only one thread of the writer may call this.
     ///
     /// # Errors
-    /// Those of the pages.
+    /// Fails if a history page cannot be read or written.
     pub fn save(&self) -> PgResult<bool> {
         let unsaved =
             Vec::from_iter(self.recent.0.lock().events.iter().filter(|event| !event.is_saved).cloned());
@@ -215,18 +218,18 @@ impl EventLog {
         Ok(!unsaved.is_empty())
     }
 
-    /// Nothing if no writer has recorded itself.
+    /// Returns the writer that last saved events, or `None` if none has been recorded.
     ///
     /// # Errors
-    /// Those of the pages.
+    /// Fails if the history page cannot be read.
     pub fn last_writer(&self) -> PgResult<Option<LastWriter>> {
         Ok(serde_json::from_slice(&self.pages.read(WRITER_SLOT)?).ok())
     }
 
-    /// For the writer, when it begins and when it stops.
+    /// Records the current writer. The writer calls this when it starts and when it stops.
     ///
     /// # Errors
-    /// Those of the pages.
+    /// Fails if the history page cannot be written.
     pub fn set_last_writer(&self, writer: &LastWriter) -> PgResult<()> {
         self.pages.write(WRITER_SLOT, to_json(writer).as_bytes())
     }
@@ -257,7 +260,7 @@ impl EventLog {
         json!({ "events": Vec::from_iter(events.into_iter().map(|(_, event)| event)), "error": error })
     }
 
-    /// Equal for two instances that have the same events in memory.
+    /// Returns a digest that is equal on two instances if they have the same events in memory.
     pub(super) fn digest(&self) -> u64 {
         let recent = self.recent.0.lock();
         recent.events.iter().map(|event| event.id.wrapping_mul(event.count)).fold(0, u64::wrapping_add)
@@ -267,14 +270,15 @@ impl EventLog {
         self.recent.all().iter().map(to_json).collect()
     }
 
-    /// Leaves out what it cannot read, such as a later release's kinds.
+    /// Merges JSON-encoded events from another instance. Skips those that cannot be parsed, such as kinds added by a
+    /// later release.
     pub(super) fn receive(&self, encoded: &[String]) {
         let events = Vec::from_iter(encoded.iter().flat_map(|json| serde_json::from_str::<Event>(json)));
         let mut recent = self.recent.0.lock();
         events.into_iter().for_each(|event| recent.add(event));
     }
 
-    /// Oldest first, without the pages that cannot be understood.
+    /// Reads the pages of one kind's ring, oldest first. Skips pages that cannot be parsed.
     fn ring(&self, kind: EventKind) -> PgResult<Vec<EventPage>> {
         let mut pages = Vec::new();
         for number in 0..PAGES_PER_KIND {
@@ -284,7 +288,7 @@ impl EventLog {
         Ok(pages)
     }
 
-    /// Adds to the newest page. When that is full, a new one replaces the oldest.
+    /// Appends events to the ring's newest page. When that page is full, a new page replaces the oldest.
     fn append(&self, kind: EventKind, events: &[&Event]) -> PgResult<()> {
         let mut ring = self.ring(kind)?;
         let is_saved =

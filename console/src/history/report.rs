@@ -1,4 +1,4 @@
-//! A period of the history as one role may see it.
+//! Builds the report on a period of the history, limited to what the requesting role may see.
 
 use super::store::{Step, TIERS, TextPages, WEEK_S};
 use super::summary::{Dimension, Figures, Measure, StatementKey, Summary, increase};
@@ -11,14 +11,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The widths of bars. Each is a multiple of the steps below it.
+/// The possible widths of a chart's bars, in seconds. Each is a multiple of every tier interval that is not longer than
+/// it.
 const BARS_S: [u64; 11] = [1, 2, 5, 10, 30, 60, 180, 600, 1200, 3600, 7200];
 const MAX_BARS: u64 = 120;
 const MAX_LAYERS: usize = 9;
 const MAX_STATEMENTS: usize = 25;
 const PERCENTILES: [u8; 3] = [50, 95, 99];
 
-/// Each chart is one measure over another, times a factor.
+/// The charts, as (name, numerator, denominator, factor). Each plots the ratio of two measures times the factor.
 const CHARTS: [(&str, Measure, Measure, f64); 17] = [
     ("connections", Measure::Connections, Measure::ClientSeconds, 1.0),
     ("errors_per_s", Measure::Errors, Measure::ClientSeconds, 1.0),
@@ -42,20 +43,20 @@ const CHARTS: [(&str, Measure, Measure, f64); 17] = [
 #[derive(Deserialize)]
 pub(crate) struct Period {
     pub window_s: u64,
-    /// None for now.
+    /// The end of the period, or `None` for the current time.
     pub to_s: Option<u64>,
 }
 
-/// Which statements are listed.
+/// The sort order and search filter of the Top SQL list.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct TopSql {
     pub sort: Order,
-    /// Words that must each occur in the text, the role or the database, in any case.
+    /// Search words. Each must occur in the statement's text, role or database, ignoring case.
     pub search: String,
 }
 
-/// What statements are sorted by, highest first.
+/// The sort key of the Top SQL list. The order is descending.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Order {
@@ -67,17 +68,18 @@ pub(crate) enum Order {
     RowsPerCall,
 }
 
-/// Who asks.
+/// The privileges of the role that requests a report.
 #[derive(Deserialize)]
 pub(crate) struct Viewer {
-    /// Has the privileges of `pg_read_all_stats`.
+    /// Whether the role has the privileges of `pg_read_all_stats`.
     pub sees_all: bool,
     /// The roles whose statements the viewer may see.
     pub roles: BTreeMap<u32, String>,
     pub databases: BTreeMap<u32, String>,
 }
 
-/// Bars begin at multiples of their width, so that they keep their heights as the period moves. The last may be short.
+/// A period divided into bars of equal width. Bars begin at multiples of their width, so that their heights do not
+/// change as the period moves. The last bar may be shorter.
 struct Bars {
     from_s: u64,
     to_s: u64,
@@ -85,7 +87,7 @@ struct Bars {
     summaries: Vec<Summary>,
 }
 
-/// A part of the stacked load.
+/// One layer of the stacked load chart.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Layer {
     Named(String),
@@ -189,7 +191,7 @@ impl History {
     }
 }
 
-/// Whether a saved step counts nothing beyond these seconds.
+/// Whether all samples counted in a saved interval are among `seconds`.
 fn has_only(step: &Step, seconds: &[Arc<Second>]) -> bool {
     step.summary.measures.keys().all(|instance| {
         let own = seconds.iter().filter(|second| second.source.0 == *instance);
@@ -212,7 +214,8 @@ impl Bars {
         self.summaries[((at_s - self.from_s) / self.bar_s) as usize].add(summary);
     }
 
-    /// Heaviest first, each with its samples in each bar. The others come last, without a name.
+    /// Returns the layers of the load chart, heaviest first, each with its sample count per bar. The last layer has no
+    /// name and sums up the remainder.
     fn layers(&self, viewer: &Viewer, by: Dimension, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
         let (mut layers, none) = (BTreeMap::new(), || vec![0; self.summaries.len()]);
         for (bar, summary) in self.summaries.iter().enumerate() {
@@ -246,7 +249,7 @@ impl Bars {
         layers.into_iter().map(describe).collect()
     }
 
-    /// Each plan comes with the last bar that had it.
+    /// Returns the rows of the Top SQL list. Each plan is listed with the time of the last bar in which it was seen.
     fn statements(&self, viewer: &Viewer, top: &TopSql, text_of: TextOf<'_>) -> PgResult<Vec<Value>> {
         let mut all = BTreeMap::<StatementKey, (Figures, BTreeMap<u32, u64>)>::new();
         for (bar, summary) in (0..).zip(&self.summaries) {
@@ -280,7 +283,7 @@ impl Bars {
         Ok(rows)
     }
 
-    /// By percentile, a value for each bar, or null where no statement ended.
+    /// Returns, for each latency percentile, a value per bar, or null for a bar in which no statement finished.
     fn percentiles_ms(&self) -> Value {
         Value::from_iter(PERCENTILES.map(|percent| {
             let line =
@@ -289,7 +292,7 @@ impl Bars {
         }))
     }
 
-    /// By chart and instance, a value for each bar, or null where nothing was measured.
+    /// Returns, for each chart and instance, a value per bar, or null for a bar without measurements.
     fn charts(&self) -> Value {
         let instances =
             BTreeSet::from_iter(self.summaries.iter().flat_map(|summary| summary.measures.keys()));

@@ -1,5 +1,6 @@
-//! The history's pages. A summary's time, or a text's key, says which slot has it, so there is no index and nothing to
-//! clean up. Each page stands alone: a save may end anywhere, and the next one completes it.
+//! Storage of the history in fixed slots of one page each. A summary's time, or a text's key, determines its slot, so
+//! there is no index and nothing to clean up. Each page is self-contained: a save may be interrupted at any point, and
+//! the next save completes it.
 
 use super::summary::{MAX_ROWS, StatementKey, Summary};
 use super::{History, Second, TextKey, texts_of, to_json};
@@ -9,13 +10,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// The most that a slot holds.
+/// The capacity of a slot.
 pub const PAGE_BYTES: usize = 8000;
-/// How many slots there are.
+/// The total number of slots.
 pub const SLOTS: u64 = FIRST_TEXT_SLOT + 2 * TEXT_SLOTS;
 
 pub(super) const WEEK_S: u64 = 7 * 86_400;
-/// Finest first. Each has two slots more than it keeps, for the steps at both ends.
+/// The tiers, finest resolution first. Each has two more slots than its retention needs, for the partial intervals at
+/// both ends.
 pub(super) const TIERS: [Tier; 4] = [
     Tier { step_s: 10, kept_s: 3600, first_slot: 0 },
     Tier { step_s: 60, kept_s: 86_400, first_slot: 362 },
@@ -23,36 +25,36 @@ pub(super) const TIERS: [Tier; 4] = [
     Tier { step_s: 3600, kept_s: WEEK_S, first_slot: 2814 },
 ];
 const FIRST_TEXT_SLOT: u64 = 2984;
-/// For statements, and as many for plans.
+/// The number of slots for statement texts. Plan texts have the same number again.
 const TEXT_SLOTS: u64 = 500;
 
-/// Where the history is durable.
+/// Durable storage for the history: numbered slots of one page each.
 pub trait Pages: Send + Sync {
-    /// Empty if the slot was never written.
+    /// Returns a slot's content, which is empty if the slot was never written.
     fn read(&self, slot: u64) -> PgResult<Vec<u8>>;
     /// Replaces a slot's content as a whole.
     fn write(&self, slot: u64, content: &[u8]) -> PgResult<()>;
 }
 
-/// A ring of summaries of one length.
+/// A ring of summaries that each cover an interval of the same length.
 pub(super) struct Tier {
     pub step_s: u64,
     pub kept_s: u64,
     first_slot: u64,
 }
 
-/// One step of a tier.
+/// The summary of one interval of a tier.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Step {
     pub from_s: u64,
-    /// The last second of each instance that is counted.
+    /// For each instance, the time of the last sample included in the summary.
     through_s: BTreeMap<String, u64>,
     pub summary: Summary,
 }
 
-/// A text's key, until when a summary needs it, and the text.
+/// A stored text, as (key, time until which a summary refers to it, text).
 type SavedText = (TextKey, u64, String);
-/// By slot, the texts that one question has read so far. A search may ask for thousands.
+/// The text pages that one request has read so far, by slot. A search may look up thousands of texts.
 pub(super) type TextPages = BTreeMap<u64, Vec<SavedText>>;
 
 impl Tier {
@@ -66,7 +68,7 @@ impl Step {
         self.through_s.get(&second.source.0) >= Some(&second.at_s)
     }
 
-    /// Counts a second unless it is counted already, and says whether it has.
+    /// Adds a sample unless it is already included. Returns whether it was added.
     pub(super) fn add(&mut self, second: &Second) -> bool {
         let is_new = !self.counts(second);
         if is_new {
@@ -76,7 +78,7 @@ impl Step {
         is_new
     }
 
-    /// Cuts it until it fits a page.
+    /// Encodes the interval as JSON, trimming its summary until it fits in a page.
     fn encode(&mut self) -> Option<String> {
         (0..=MAX_ROWS).rev().step_by(5).find_map(|rows| {
             self.summary.cut_to(rows);
@@ -86,10 +88,10 @@ impl Step {
 }
 
 impl History {
-    /// Saves the seconds before a time that are not saved yet. For one thread of the writer.
+    /// Saves the unsaved samples taken before `before_s`. Only one thread of the writer may call this.
     ///
     /// # Errors
-    /// Those of the pages.
+    /// Fails if a history page cannot be read or written.
     pub fn save(&self, before_s: u64) -> PgResult<()> {
         let recent = self.recent();
         let due = &recent[..recent.partition_point(|second| second.at_s < before_s)];
@@ -101,7 +103,7 @@ impl History {
                     continue;
                 }
                 changed.extend(step.encode().map(|json| (tier.slot(step.from_s), json)));
-                // Rounded, so that a text in steady use is seldom written again.
+                // The expiry time is rounded up, so that a text in constant use is seldom rewritten.
                 let until_s = (step.from_s + tier.kept_s).next_multiple_of(tier.kept_s / 4);
                 for (key, figures) in &step.summary.statements {
                     needed.extend([None, figures.plan].map(|plan| ((*key, plan), until_s)));
@@ -116,7 +118,8 @@ impl History {
         changed.iter().try_for_each(|(slot, json)| self.pages.write(*slot, json.as_bytes()))
     }
 
-    /// The saved step that a time lies in. It is empty if its slot has an earlier one, or cannot be understood.
+    /// Reads the saved interval that contains `at_s`. Returns an empty one if the slot holds an earlier interval or
+    /// cannot be parsed.
     pub(super) fn step(&self, tier: &Tier, at_s: u64) -> PgResult<Step> {
         let from_s = at_s - at_s % tier.step_s;
         let saved = serde_json::from_slice::<Step>(&self.pages.read(tier.slot(at_s))?).ok();
@@ -135,7 +138,8 @@ impl History {
         Ok(serde_json::from_slice(&self.pages.read(text_slot(key))?).unwrap_or_default())
     }
 
-    /// In a full page, the texts that are needed for the shortest time give way. One that is too long alone is cut.
+    /// Saves a text. If its page is full, the texts that expire first are evicted. A text that alone exceeds a page is
+    /// truncated.
     fn save_text(&self, key: TextKey, until_s: u64, text: &str, now_s: u64) -> PgResult<()> {
         let mut texts = self.texts_beside(key)?;
         if texts.iter().any(|saved| saved.0 == key && saved.1 >= until_s) {

@@ -1,19 +1,20 @@
-//! What happened in a stretch of time. Summaries add up, and can be cut to a size without changing their totals.
+//! Summaries of the activity in a time interval. Summaries can be added together, and trimmed to a size without
+//! changing their totals.
 //!
-//! Their JSON is stored and sent between releases: a field that is added needs a default.
+//! Their JSON is stored and exchanged between releases, so a new field needs a default.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The most statements of a summary, and the most values of each dimension.
+/// The maximum number of statements in a summary, and of values in each dimension.
 pub(super) const MAX_ROWS: usize = 50;
 
-/// Role, database and query id. All zeros stand for the statements that were cut.
+/// Identifies a statement by role, database and query ID. The all-zero key collects the statements that were trimmed.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StatementKey(pub u32, pub u32, pub i64);
 
-/// What load is divided by.
+/// A dimension by which load can be broken down.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Dimension {
@@ -25,75 +26,77 @@ pub(crate) enum Dimension {
     Instance,
 }
 
-/// What an instance measures each second. Levels are summed too, and divided by `Seconds`. The order is stored.
+/// The metrics that an instance measures each second. Gauges are summed like counters, and divided by `Seconds` for
+/// display. The order of the variants is part of the storage format.
 #[derive(Clone, Copy)]
 pub enum Measure {
-    /// One for each measurement.
+    /// The number of measurements.
     Seconds,
-    /// Time since the one before.
+    /// The time since the previous measurement.
     ElapsedMs,
     /// Transactions committed.
     Commits,
     /// Statements that have succeeded.
     Calls,
-    /// Their time.
+    /// The total execution time of the successful statements.
     CallUs,
-    /// Answers that waited for a write quorum.
+    /// Responses to clients that waited for a write quorum.
     CommitWaits,
-    /// Their time.
+    /// The total time spent waiting for a write quorum.
     CommitWaitUs,
-    /// The process's share of all cores.
+    /// The process's CPU usage, in thousandths of all cores.
     ProcessorPermille,
-    /// Its resident memory.
+    /// The process's resident memory.
     MemoryKb,
     /// Pages found in the buffer pool.
     CacheHits,
-    /// Pages asked for.
+    /// Pages requested from the buffer pool.
     CacheRequests,
     /// Pages read from storage nodes.
     StorageReads,
-    /// One for each measurement on a reader.
+    /// The number of measurements taken on a reader.
     ReaderSeconds,
-    /// A reader's lag.
+    /// A reader's replication lag.
     LagUs,
-    /// Room on the data directory's file system.
+    /// Free space on the data directory's file system.
     FreeDiskMb,
-    /// One for each measurement on a writer.
+    /// The number of measurements taken on a writer.
     WriterSeconds,
-    /// For how long the oldest bulk write that is not durable has been waiting.
+    /// How long the oldest bulk write that is not yet durable has been waiting.
     BacklogUs,
     /// Time that sessions were throttled until earlier records were durable.
     QuorumThrottleUs,
-    /// Time that they were throttled because the nodes' logs were filling.
+    /// Time that sessions were throttled because the storage nodes' logs were filling up.
     CoalescingThrottleUs,
-    /// Time that they were throttled because a reader was behind.
+    /// Time that sessions were throttled because a reader was lagging.
     ReaderThrottleUs,
-    /// Time that they were throttled because the archive was behind.
+    /// Time that sessions were throttled because archiving was lagging.
     ArchiveThrottleUs,
-    /// One for each measurement that has the next three. Release 0.5.0 lacks them.
+    /// The number of measurements that include `Connections`, `Errors` and `Deadlocks`. Release 0.5.0 does not measure
+    /// those.
     ClientSeconds,
-    /// Clients' sessions.
+    /// The number of client sessions.
     Connections,
     /// Statements that have failed.
     Errors,
-    /// Those of them that were ended by a deadlock.
+    /// Statements that failed because of a deadlock.
     Deadlocks,
 }
 
-/// Of one statement.
+/// The statistics of one statement.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {
-    /// How often it has succeeded.
+    /// The number of successful executions.
     #[serde(rename = "c")]
     pub calls: u64,
-    /// The time of those calls.
+    /// The total time of the successful executions.
     #[serde(rename = "t")]
     pub time_us: u64,
     /// Rows returned or changed.
     #[serde(rename = "r")]
     pub rows: u64,
-    /// The hash of the last plan that it was seen with.
+    /// The hash of the statement's most recently seen plan.
     #[serde(rename = "p", skip_serializing_if = "Option::is_none")]
     pub plan: Option<u32>,
     /// Samples by wait event.
@@ -101,19 +104,21 @@ pub struct Figures {
     pub waits: BTreeMap<String, u64>,
 }
 
-/// See the module.
+/// The statements, load, metrics and latencies of one time interval.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Summary {
     /// The heaviest statements.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub statements: BTreeMap<StatementKey, Figures>,
-    /// Samples by the other dimensions, each value apart for each role. Role 0 has those that were cut.
+    /// Sample counts for the dimensions other than the statement, keyed by dimension, role and value. Trimmed entries
+    /// are counted under role 0.
     #[serde(serialize_with = "to_pairs", deserialize_with = "from_pairs")]
     pub(super) load: BTreeMap<(Dimension, u32, String), u64>,
-    /// By instance, in the order of [`Measure`].
+    /// For each instance, the sums of its metrics in the order of [`Measure`].
     pub(super) measures: BTreeMap<String, Vec<u64>>,
-    /// How many statements took about so many microseconds. One histogram for each instance would not fit a page.
+    /// A histogram of statement latencies: count by bucket, in microseconds. It covers all instances, because one
+    /// histogram per instance would not fit in a page.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     latencies: BTreeMap<u64, u64>,
 }
@@ -123,7 +128,7 @@ impl Figures {
         self.waits.values().copied().fold(0, u64::saturating_add)
     }
 
-    /// The time that it has taken, as sampled or as counted.
+    /// Returns the statement's total time: the larger of the sampled and the measured time.
     pub fn weight_us(&self) -> u64 {
         self.samples().saturating_mul(1_000_000).max(self.time_us)
     }
@@ -140,7 +145,7 @@ impl Figures {
 }
 
 impl Summary {
-    /// Counts an active session.
+    /// Adds one sample of an active session.
     pub fn add_sample(
         &mut self,
         of: StatementKey,
@@ -158,17 +163,17 @@ impl Summary {
         }
     }
 
-    /// Adds to one of an instance's sums.
+    /// Adds `amount` to one of an instance's metrics.
     pub fn measure(&mut self, instance: &str, measure: Measure, amount: u64) {
         increase(&mut self.sums(instance, measure as usize + 1)[measure as usize], amount);
     }
 
-    /// Counts statements in a bucket of the histogram.
+    /// Adds `count` statements to a bucket of the latency histogram.
     pub fn add_latency(&mut self, time_us: u64, count: u64) {
         increase(self.latencies.entry(time_us).or_default(), count);
     }
 
-    /// The time that so many percent of the statements did not exceed.
+    /// Returns the latency at the given percentile.
     pub(super) fn latency_us(&self, percent: u8) -> Option<u64> {
         let total: u128 = self.latencies.values().copied().map(u128::from).sum();
         let mut below = 0;
@@ -178,7 +183,7 @@ impl Summary {
         })
     }
 
-    /// Keeps the heaviest statements and values, and counts the others together.
+    /// Keeps the heaviest statements and dimension values, and merges the rest into a remainder entry.
     pub fn cut(&mut self) {
         self.cut_to(MAX_ROWS);
     }
@@ -230,12 +235,12 @@ impl Summary {
     }
 }
 
-/// Numbers from a page or a peer may be anything.
+/// Adds with saturation, because numbers read from a page or a peer are not trusted.
 pub(super) fn increase(sum: &mut u64, more: u64) {
     *sum = sum.saturating_add(more);
 }
 
-/// JSON's own maps have only strings as keys.
+/// Serializes a map as a list of pairs, because JSON objects allow only strings as keys.
 fn to_pairs<S: Serializer>(map: &BTreeMap<impl Serialize, impl Serialize>, to: S) -> Result<S::Ok, S::Error> {
     to.collect_seq(map)
 }

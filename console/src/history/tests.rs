@@ -35,7 +35,8 @@ fn open(memory: &Arc<Mutex<Memory>>) -> History {
     )
 }
 
-/// Two sessions run the heavy statement. Each of the others has a role, names and a statement of its own.
+/// Builds a sample in which two sessions run the heavy statement, and `others` more sessions each have their own role,
+/// names and statement.
 fn second(instance: &str, at_s: u64, others: u32) -> Second {
     let (mut summary, mut texts) = (Summary::default(), vec![((HEAVY, None), "heavy".to_string())]);
     summary.measure(instance, Measure::Seconds, 1);
@@ -48,7 +49,7 @@ fn second(instance: &str, at_s: u64, others: u32) -> Second {
     Second { at_s, source: (instance.into(), START_S), summary, texts }
 }
 
-/// The width of a bar, all samples, and the first statement.
+/// Returns a report's bar width, total sample count and first statement.
 fn shown(history: &History, by: Dimension, window_s: u64, to_s: u64, now_s: u64) -> (u64, u64, String) {
     let viewer = Viewer { sees_all: true, roles: BTreeMap::new(), databases: BTreeMap::new() };
     let report = history
@@ -160,7 +161,7 @@ fn statements_beyond_the_first_are_sorted_and_searched() {
     assert_eq!(report(json!({}))["percentiles_ms"], json!({ "p50": [0.01], "p95": [0.5], "p99": [0.5] }));
 }
 
-/// An instance whose events are saved in these pages.
+/// Creates an instance whose events are saved in `memory`.
 fn with_events(name: &str, memory: &Arc<Mutex<Memory>>) -> (Arc<RecentEvents>, History) {
     let recent = Arc::<RecentEvents>::default();
     recent.set_instance(name);
@@ -168,7 +169,7 @@ fn with_events(name: &str, memory: &Arc<Mutex<Memory>>) -> (Arc<RecentEvents>, H
     (recent, History::new(Box::new(Arc::<Mutex<Memory>>::default()), events))
 }
 
-/// Messages and counts, newest first.
+/// Returns the messages and counts of all events, newest first.
 fn listed(history: &History) -> Vec<(String, u64)> {
     let list = history.events.list();
     let events = list["events"].as_array().unwrap().iter();
@@ -207,7 +208,7 @@ fn the_next_writer_saves_the_events_of_the_last_once() {
             (with_events("a", &memory), with_events("b", &memory));
         of_writer.record(1, EventKind::Restart, EventLevel::Info, "first", "");
         of_reader.record(2, EventKind::Restart, EventLevel::Info, "second", "");
-        // Release 0.5.0 sends no more than this.
+        // Release 0.5.0 sends only these fields.
         let mut answer: News = serde_json::from_str(r#"{"known": [], "seconds": []}"#).unwrap();
         for sent in [(0, 1), (2, 0), (0, 0)] {
             let news = reader.news_for(&answer);

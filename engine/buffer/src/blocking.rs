@@ -1,26 +1,27 @@
-//! The announcement that a worker thread is about to block.
+//! Notifies the runtime that a worker thread is about to block.
 //!
-//! The engine is synchronous and shares a few threads among all connections. Wherever it may wait (a page from
-//! storage, a lock, durability), it says so, and another thread serves the others meanwhile. A wait that is not
-//! announced holds them up for a millisecond or two. The front end, which owns the threads, hands in a hook once.
+//! The engine is synchronous and shares a few threads among all connections. Before any wait (for a page from storage,
+//! a lock or durability), it notifies the runtime, so that another thread can serve the other connections meanwhile. A
+//! wait without this notification delays them by a millisecond or two. The front end, which owns the threads, installs
+//! the hook once.
 
 use std::sync::OnceLock;
 
-/// Tells the runtime that the calling thread is about to block.
+/// A function that notifies the runtime that the calling thread is about to block.
 pub type BlockingHook = fn();
 
 static HOOK: OnceLock<BlockingHook> = OnceLock::new();
 
-/// Installs the hook; the first call wins and returns `true`. Without one, [`blocking`] just calls.
+/// Installs the hook. Only the first call takes effect and returns `true`. Without a hook, [`blocking`] just runs its
+/// closure.
 pub fn set_blocking_hook(hook: BlockingHook) -> bool {
     HOOK.set(hook).is_ok()
 }
 
-/// Runs `wait`, announced to the runtime as something that may block this thread.
+/// Notifies the runtime that this thread may block, then runs `wait`.
 ///
 /// # Panics
-/// In debug builds, when the calling thread holds a page latch: nobody waits under a latch
-/// (README, rule 2).
+/// In debug builds, if the calling thread holds a page latch: waiting under a latch is forbidden (README, rule 2).
 pub fn blocking<R>(wait: impl FnOnce() -> R) -> R {
     crate::latch::assert_no_latch_held("a blocking wait");
     redoubt_interrupts::memory::pause();

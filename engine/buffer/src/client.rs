@@ -1,4 +1,4 @@
-//! The volume over storage nodes, as the pool wants it.
+//! Implements the buffer pool's [`PageVolume`] interface for a volume on storage nodes.
 
 use std::sync::Arc;
 
@@ -73,13 +73,13 @@ impl PageVolume for Volume {
     }
 }
 
-/// A read from storage nodes, with errors as clients get them.
+/// Wraps a started read from storage nodes, converting its errors to SQL errors.
 pub fn pending_pages(read: impl StartedRead + 'static) -> PendingPages {
     Box::new(|| read().into_iter().map(|page| page.map_err(report)).collect())
 }
 
-/// What clients are told when the volume fails under a statement. A fenced or failed writer ends the
-/// connection: its commits are in doubt, and nothing it says may sound like an abort.
+/// Converts a volume error to the SQL error sent to the client. On a fenced or failed writer the error is fatal and
+/// closes the connection: the outcome of its commits is unknown, so the error must not look like an abort.
 pub fn report(error: VolumeError) -> PgError {
     let (severity, state) = match &error {
         VolumeError::Fenced { .. } => (Severity::Fatal, code::ADMIN_SHUTDOWN),

@@ -1,18 +1,18 @@
-//! Little-endian integers at fixed places of an item or a special area.
+//! Reads little-endian integers at fixed offsets of a page item or special area.
 
-/// Two bytes at `at`.
+/// Reads the little-endian `u16` at offset `at`.
 #[inline]
 pub fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes(array_at(bytes, at))
 }
 
-/// Four bytes at `at`.
+/// Reads the little-endian `u32` at offset `at`.
 #[inline]
 pub fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(array_at(bytes, at))
 }
 
-/// Eight bytes at `at`.
+/// Reads the little-endian `u64` at offset `at`.
 #[inline]
 pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(array_at(bytes, at))

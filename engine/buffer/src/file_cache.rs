@@ -1,10 +1,12 @@
-//! Pages that the pool has dropped, in a local file: the next miss costs a `pread` instead of a trip to storage.
+//! A local file that caches pages evicted from the buffer pool, so that the next miss costs a `pread` instead of a
+//! round trip to storage.
 //!
-//! The file is believed in nothing. The index, in memory, has the LSN that each page had when it left the pool, and what
-//! is read counts only if it is that page at that LSN with a good checksum. So reads and writes need no lock and may race,
-//! fail or rot: the worst outcome is a miss.
+//! The file's content is never trusted. The in-memory index has the LSN of each page at its eviction, and data read
+//! from the file is used only if it is that page at that LSN with a valid checksum. Reads and writes therefore need no
+//! lock, and may race, fail or be corrupted: the worst outcome is a miss.
 //!
-//! Entries that an earlier process saved are *unverified*, and are not read until the pages that changed since are known.
+//! Entries saved by an earlier process are *unverified*. They are not read until it is known which pages have changed
+//! since.
 
 mod compression;
 mod files;
@@ -22,25 +24,25 @@ use files::Packed;
 pub use files::{CacheFiles, CacheSlot};
 use index::Index;
 
-/// Prime, so that pages at any regular distance spread over all of them.
+/// The number of shards. It is prime, so that page numbers with any regular stride spread over all shards.
 const SHARDS: usize = 31;
-/// A smaller cache has one shard.
+/// A cache with fewer blocks than this has a single shard.
 const MIN_SHARDED_BLOCKS: usize = 2048;
-/// A version that was read so often through its patch is written whole.
+/// A page version that has been read this many times through its patch is rewritten in full.
 const PATCHED_READS: u8 = 4;
 
 /// A version of a page, and the slot of the file cache that holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CachedPage {
-    /// Where it is.
+    /// The page's location in the cache file.
     pub slot: CacheSlot,
-    /// The page.
+    /// The page's ID.
     pub id: PageId,
-    /// Its version.
+    /// The LSN of the cached version.
     pub lsn: Lsn,
 }
 
-/// Pages and blocks are dealt out to the shards by their numbers.
+/// The file cache. Pages and file blocks are assigned to shards by their numbers.
 pub(crate) struct FileCache {
     files: CacheFiles,
     shards: Box<[Shard]>,
@@ -53,7 +55,7 @@ struct Shard {
     hits: AtomicU64,
 }
 
-/// A page that the index names, and the file has yet to get.
+/// A page that is already in the index but has not been written to the file yet.
 pub(crate) struct Unwritten {
     page: Page,
     /// The slot of an older version.
@@ -61,7 +63,7 @@ pub(crate) struct Unwritten {
 }
 
 impl FileCache {
-    /// Of `saved`, what does not fit is left out.
+    /// Creates the cache with the entries in `saved`, skipping those that do not fit in the capacity.
     pub(crate) fn new(files: CacheFiles, capacity_blocks: usize, saved: &[CachedPage]) -> Self {
         let count = if capacity_blocks < MIN_SHARDED_BLOCKS { 1 } else { SHARDS };
         let mut indexes: Vec<_> =
@@ -78,7 +80,8 @@ impl FileCache {
         }
     }
 
-    /// While the kernel can cache the file, a miss should cost little processor time. Beyond that, it should cost one short read.
+    /// Records whether the file is too large for the kernel's page cache. While it fits, the cache minimizes CPU time
+    /// per miss. Otherwise it aims for one short disk read per miss.
     pub(crate) fn set_exceeds_memory(&self, exceeds_memory: bool) {
         if self.exceeds_memory.swap(exceeds_memory, Ordering::Relaxed) != exceeds_memory {
             self.files.allow_readahead(!exceeds_memory);
@@ -89,8 +92,8 @@ impl FileCache {
         self.exceeds_memory.load(Ordering::Relaxed)
     }
 
-    /// Notes the version in which a page leaves the pool. Called before anybody can miss it there: from then on no older
-    /// version is read.
+    /// Records the LSN of a page that is being evicted from the pool, and returns the page if it must be written. This
+    /// is called before any thread can miss the page in the pool, so no older version is read afterwards.
     pub(crate) fn admit(&self, page: Page) -> Option<Unwritten> {
         let mut index = self.shard(page.page_id()).index.lock();
         let entry = index.entries.entry(page.page_id()).or_default();
@@ -104,7 +107,8 @@ impl FileCache {
         })
     }
 
-    /// Writes a page. A disk that fails or is full gets its space back, and the cache starts again at half its size.
+    /// Writes a page. If the disk fails or is full, the cache is emptied to release its space, and continues at half
+    /// its size.
     pub(crate) fn write(&self, Unwritten { mut page, older }: Unwritten) {
         let id = page.page_id();
         page.seal(id);
@@ -120,7 +124,8 @@ impl FileCache {
         }
     }
 
-    /// The page as it left the pool. The caller keeps others from bringing it into the pool meanwhile.
+    /// Reads a page as it was when it was evicted. The caller must prevent other threads from loading the page into the
+    /// pool meanwhile.
     pub(crate) fn read(&self, id: PageId) -> Option<Page> {
         let cached = self.shard(id).index.lock().find_to_read(id)?;
         let Some((page, is_patched)) = self.files.read(cached) else {
@@ -137,23 +142,23 @@ impl FileCache {
         Some(page)
     }
 
-    /// Starts to read those of the pages that it has from the disk, all at once.
+    /// Starts concurrent disk reads for those of the pages that are cached.
     pub(crate) fn prefetch(&self, ids: impl Iterator<Item = PageId>) {
         self.files.prefetch(ids.filter_map(|id| self.shard(id).index.lock().find_to_prefetch(id)));
     }
 
-    /// Whether it has the page, probably in the kernel's cache or on its way there.
+    /// Whether the page is cached, and is probably in the kernel's page cache or being read into it.
     pub(crate) fn has_in_memory(&self, id: PageId) -> bool {
         let index = self.shard(id).index.lock();
         index.find(id).is_some() && (!self.exceeds_memory() || index.entries[&id].is_prefetched)
     }
 
-    /// The page has changed outside the pool.
+    /// Removes a page's entry, for example because the page has changed outside the pool.
     pub(crate) fn forget(&self, id: PageId) {
         self.shard(id).index.lock().remove(id);
     }
 
-    /// Keeps the unverified pages that are current, and forgets the others. Returns how many it keeps.
+    /// Keeps the unverified pages that are current and removes the others. Returns the number kept.
     pub(crate) fn verify(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         self.shards.iter().map(|shard| shard.index.lock().verify(is_current)).sum()
     }
@@ -162,8 +167,9 @@ impl FileCache {
         self.shard(id).index.lock().find(id)
     }
 
-    /// The runs of free blocks in which one has become free since the last call. They are whole runs because
-    /// neighbours share blocks of the disk, and a hole frees only those that it covers.
+    /// Returns the runs of free blocks that contain a block freed since the last call. Whole runs are returned because
+    /// adjacent cache blocks share file system blocks, and punching a hole frees only the file system blocks that it
+    /// fully covers.
     pub(crate) fn take_garbage(&self) -> Vec<Range<u64>> {
         if !self.shards.iter().any(|shard| shard.index.lock().has_garbage()) {
             return Vec::new();

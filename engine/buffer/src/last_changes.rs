@@ -1,6 +1,7 @@
-//! When each page was last changed, whether it is in memory or not: what caches above the pool are validated by.
+//! Tracks the LSN of each page's last change, whether or not the page is in memory. Caches above the pool use it for
+//! validation.
 //!
-//! A radix tree over page numbers, with leaves only where somebody has asked.
+//! It is a radix tree over page numbers. Leaves exist only for page ranges that have been looked up.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -9,14 +10,15 @@ use redoubt_page::{Lsn, PageId};
 
 const LEVEL_BITS: u32 = 12;
 const FANOUT: usize = 1 << LEVEL_BITS;
-/// Leaves with an entry for each page: 128 MiB of them cover 128 GiB.
+/// The maximum number of leaves with one entry per page. They take 128 MiB and cover 128 GiB.
 const EXACT_LEAVES: usize = 4096;
-/// In further leaves 64 neighbouring pages share an entry, and seem to change together.
+/// The number of entries in any further leaf. There, 64 adjacent pages share an entry, so a change to one looks like a
+/// change to all.
 const COARSE_ENTRIES: usize = FANOUT / 64;
 
 type Level<T> = OnceLock<Box<[T]>>;
 
-/// Nothing is noted until somebody has asked.
+/// The last-change LSN of each page. Changes are recorded only for page ranges that have been looked up.
 #[derive(Default)]
 pub struct LastChanges {
     root: Level<Level<Level<Level<AtomicU64>>>>,
@@ -24,8 +26,8 @@ pub struct LastChanges {
 }
 
 impl LastChanges {
-    /// A position that differs after every change of the page, before any snapshot can see the change.
-    /// To validate what is read from the page, ask before reading it.
+    /// Returns an LSN that differs after every change of the page. It is updated before any snapshot can see the
+    /// change. To validate data read from the page, call this before reading it.
     #[inline]
     pub fn of(&self, page: PageId) -> Lsn {
         let leaf = descend(descend(descend(&self.root, page, 3), page, 2), page, 1).get_or_init(|| {
@@ -35,7 +37,7 @@ impl LastChanges {
         Lsn::new(child(leaf, page, 0).load(Ordering::Acquire))
     }
 
-    /// To be called while nobody can read the page.
+    /// Records a change of the page. The caller must ensure that no other thread can read the page meanwhile.
     #[inline]
     pub(crate) fn note(&self, page: PageId, lsn: Lsn) {
         if let Some(root) = self.root.get()

@@ -1,8 +1,7 @@
-//! Pins and latches: how a page is kept in the pool, and how its bytes are guarded while they are read.
+//! Pins and latches. A pin keeps a page in the pool, and a latch protects its bytes while they are read.
 //!
-//! A pin is a reference count on the frame; the pool drops a frame only when the table's own reference is
-//! the last one. A latch is a short reader-writer lock on the page's bytes. Write latches exist only inside
-//! an [`crate::Mtr`].
+//! A pin is a reference count on the frame. The pool evicts a frame only when the page table holds the last reference.
+//! A latch is a short-lived reader-writer lock on the page's bytes. Write latches exist only inside an [`crate::Mtr`].
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use crate::pool::CopySlot;
 
 pub(crate) type Frame = Arc<RwLock<Contents>>;
 
-/// What a frame's latch guards.
+/// The data protected by a frame's latch.
 pub(crate) struct Contents {
     pub(crate) page: Page,
     pub(crate) copy_slot: CopySlot,
@@ -37,7 +36,7 @@ impl DerefMut for Contents {
     }
 }
 
-/// A page that stays in the pool for as long as this lives. Cheap to clone.
+/// A pin on a page: the page stays in the pool while this exists. Cheap to clone.
 #[derive(Clone)]
 pub struct PinnedPage {
     id: PageId,
@@ -56,7 +55,7 @@ impl PinnedPage {
         self.id
     }
 
-    /// Latches the page for reading. Waits only for whoever is changing the page right now.
+    /// Latches the page for reading. Waits only while another thread is changing the page.
     #[inline]
     pub fn read(&self) -> ReadGuard<'_> {
         let guard = self.frame.read();
@@ -106,14 +105,15 @@ impl Deref for ReadGuard<'_> {
     }
 }
 
-/// A page latched for changing; owned by the mini-transaction that changes it.
+/// A page latched for writing. It is owned by the mini-transaction that changes the page.
 pub(crate) struct WriteLatch {
     pub(crate) guard: ArcRwLockWriteGuard<RawRwLock, Contents>,
     _held: Held,
 }
 
 impl WriteLatch {
-    /// Withdraws the page's copy, so that its readers wait for the latch like all others.
+    /// Wraps the guard and invalidates the page's shared copy, so that readers of the copy wait for the latch like all
+    /// other readers.
     #[inline]
     fn new(mut guard: ArcRwLockWriteGuard<RawRwLock, Contents>) -> Self {
         guard.copy_slot = CopySlot::default();
@@ -121,7 +121,7 @@ impl WriteLatch {
     }
 }
 
-/// Counts the latches of the current thread.
+/// A guard that counts one latch held by the current thread.
 struct Held(());
 
 thread_local! {
@@ -143,7 +143,8 @@ impl Drop for Held {
     }
 }
 
-/// Holds the locking rules where breaking them would otherwise only be a rare deadlock.
+/// Asserts that the current thread holds no latch. This enforces the locking rules where a violation would otherwise
+/// show only as a rare deadlock.
 #[inline]
 pub(crate) fn assert_no_latch_held(before: &str) {
     LATCHES_HELD.with(|held| assert_eq!(held.get(), 0, "{before} while holding a page latch"));

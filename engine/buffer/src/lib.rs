@@ -1,21 +1,20 @@
 //! Pages in memory: the buffer pool, latches, mini-transactions, and the space allocator.
 //!
-//! What upper crates use:
+//! The interface for higher-level crates:
 //!
 //! | to | call |
 //! |---|---|
-//! | get at a page | [`BufferPool::pin`] → [`PinnedPage`], then [`PinnedPage::read`] → [`ReadGuard`] (derefs to `Page`) |
-//! | read a page that all read and few change | [`Space::read_unlatched`] |
-//! | read ahead | [`ReadAhead`] says how far, [`Space::read_ahead`] starts the fetch |
+//! | access a page | [`BufferPool::pin`] → [`PinnedPage`], then [`PinnedPage::read`] → [`ReadGuard`] (derefs to `Page`) |
+//! | read a page that is read often and seldom changed | [`Space::read_unlatched`] |
+//! | read ahead | [`ReadAhead`] sizes the window, [`Space::read_ahead`] starts the fetch |
 //! | change pages | [`BufferPool::begin_mtr`] → [`Mtr`]: [`Mtr::latch`], [`Mtr::change`], [`Mtr::commit`] |
-//! | make, find, grow, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
-//! | ids that survive crashes | [`Space::raise_ceiling`] with a [`Ceiling`] |
+//! | create, find, extend, drop relations | [`Space`]: `create_relation`, `relation`, `extend`, `pin`, `nblocks`, `drop_relation`, `sweep` |
+//! | reserve IDs durably | [`Space::raise_reserved_limit`] with a [`ReservedLimit`] |
 //! | wait | [`blocking`], around everything that may wait for long |
 //! | test without storage nodes | [`MemVolume`], which keeps the log and rebuilds pages from it |
 //!
-//! The order is always: pin what is needed (may fetch and block), begin the MTR (may block for log space),
-//! latch, check, change, commit. Nothing blocks under a latch; debug builds assert it. `README.md` has the
-//! locking rules.
+//! The order is always: pin the pages (may fetch and block), begin the MTR (may block for log space), latch, check,
+//! change, commit. Nothing may block under a latch, which debug builds assert. `README.md` has the locking rules.
 
 mod blocking;
 mod client;

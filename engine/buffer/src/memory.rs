@@ -1,8 +1,8 @@
-//! A volume in this process's memory: the whole log, and pages rebuilt from it.
+//! An in-memory volume that keeps the whole log and rebuilds pages from it.
 //!
-//! It keeps every record ever appended and nothing else that matters, so it is the judge of the engine's
-//! tests: whatever the pool holds must equal what [`redoubt_page::apply`] makes of the log, and a crash is
-//! nothing but a shorter log.
+//! Its only real state is the list of all records ever appended, so the engine's tests use it as their reference: every
+//! page in the pool must equal the result of [`redoubt_page::apply`] on the log, and a crash is simulated by truncating
+//! the log.
 
 use std::sync::Arc;
 
@@ -31,13 +31,13 @@ struct Inner {
 struct State {
     /// Encoded records, one after the other.
     log: Vec<u8>,
-    /// Where each record is in `log`, in LSN order: record `lsn` is at index `lsn - 1`.
+    /// The end offset of each record in `log`, in LSN order: record `lsn` is at index `lsn - 1`.
     ends: Vec<usize>,
     cpls: Vec<Lsn>,
     pages: FxHashMap<PageId, PageHistory>,
     vdl: Lsn,
     read_floor: Lsn,
-    /// While set, appending does not move the durable end.
+    /// While set, appends do not advance the VDL.
     held: bool,
     fenced: bool,
 }
@@ -76,18 +76,18 @@ impl State {
 }
 
 impl MemVolume {
-    /// An empty volume whose appends are durable at once.
+    /// Creates an empty volume whose appends are durable immediately.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Appends stop being durable until [`MemVolume::release`]: commits stay in doubt.
+    /// Stops appends from becoming durable until [`MemVolume::resume_durability`], which leaves commits in doubt.
     pub fn hold(&self) {
         self.inner.state.lock().held = true;
     }
 
-    /// Makes everything up to `lsn` durable, or everything there is; what comes later is held still when a
-    /// position was given.
+    /// Makes the records up to `up_to` durable, and keeps later ones paused. With `None`, makes all records durable and
+    /// ends the pause.
     pub fn release(&self, up_to: Option<Lsn>) {
         let mut state = self.inner.state.lock();
         state.held = up_to.is_some();
@@ -100,18 +100,18 @@ impl MemVolume {
         self.inner.durable.notify_all();
     }
 
-    /// From now on this instance may neither read nor write, as when another writer has taken over.
+    /// Makes all further reads and writes fail, as when another writer has taken over.
     pub fn fence(&self) {
         self.inner.state.lock().fenced = true;
         self.inner.durable.notify_all();
     }
 
-    /// The last record's position.
+    /// Returns the LSN of the last record.
     pub fn last_lsn(&self) -> Lsn {
         self.inner.state.lock().last_lsn()
     }
 
-    /// All consistency points, in order: the places where a crash can leave the log.
+    /// Returns all consistency points in order. These are the positions at which a crash can end the log.
     pub fn cpls(&self) -> Vec<Lsn> {
         self.inner.state.lock().cpls.clone()
     }
@@ -123,7 +123,7 @@ impl MemVolume {
         ids
     }
 
-    /// The bytes of all records.
+    /// Returns the total size of all records in bytes.
     pub fn log_bytes(&self) -> usize {
         self.inner.state.lock().log.len()
     }
@@ -140,11 +140,11 @@ impl MemVolume {
         page
     }
 
-    /// Do is redo: asserts that every page in the pool equals what the log alone makes of it, byte for byte.
-    /// Nobody may be changing pages meanwhile.
+    /// Asserts that every page in the pool is byte for byte equal to the page rebuilt from the log alone. No thread may
+    /// change pages meanwhile.
     ///
     /// # Panics
-    /// When a page differs.
+    /// If a page differs.
     pub fn assert_pool_matches(&self, pool: &crate::BufferPool) {
         for id in pool.cached_pages() {
             let pin = pool.pin(id).expect("a cached page can be pinned");
@@ -154,7 +154,7 @@ impl MemVolume {
         }
     }
 
-    /// What a crash at `cpl` leaves: a new volume with the log up to there. `cpl` is a consistency point.
+    /// Simulates a crash: returns a new volume with the log truncated at `cpl`, which must be a consistency point.
     pub fn crashed_at(&self, cpl: Lsn) -> MemVolume {
         let state = self.inner.state.lock();
         assert!(cpl == Lsn::ZERO || state.cpls.binary_search(&cpl).is_ok(), "{cpl} is no consistency point");

@@ -1,8 +1,8 @@
 //! Mini-transactions: the only way to change a page.
 //!
-//! An [`Mtr`] latches pages, applies operations to them at once through [`redoubt_page::apply_op`], and collects
-//! the operations, one record per page. Its commit appends all records under consecutive LSNs, stamps the
-//! pages, and lets go of the latches. Others see all of it or nothing, and so does recovery.
+//! An [`Mtr`] latches pages, applies operations to them immediately through [`redoubt_page::apply_op`], and collects
+//! the operations in one record per page. Its commit appends all records under consecutive LSNs, sets the page LSNs,
+//! and releases the latches. Other threads see all of its changes or none, and so does recovery.
 
 use std::cell::{Cell, RefCell};
 use std::mem;
@@ -19,15 +19,15 @@ use crate::{Count, Wait};
 mod inherited;
 mod replace;
 
-/// A page latched by an [`Mtr`]; valid only with that one.
+/// A handle to a page latched by an [`Mtr`]. It is valid only with that MTR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latched(usize);
 
 /// A mini-transaction.
 ///
 /// # Panics
-/// Dropping one that has changed a page without committing it: the page in memory would differ from the log.
-/// During a panic that ends the process, which is the only safe thing left.
+/// If it is dropped uncommitted after changing a page, because the page in memory would differ from the log. If that
+/// happens during another panic, the process aborts, which is the only safe outcome.
 pub struct Mtr<'p> {
     pool: &'p BufferPool,
     budget: Option<Budget>,
@@ -35,34 +35,34 @@ pub struct Mtr<'p> {
     budget_records: usize,
     ops_bytes: usize,
     pages: Vec<LatchedPage>,
-    /// The first `used` are this MTR's; those behind keep their allocations for the next.
+    /// The first `used` entries belong to this MTR. The rest are kept so that the next MTR can reuse their allocations.
     changes: Vec<PageChange>,
     used: usize,
-    /// Whether redo is compared with what was done.
+    /// Whether the commit checks that redo reproduces the changed pages.
     checks_redo: bool,
 }
 
 struct LatchedPage {
     latch: Option<WriteLatch>,
     change: Option<usize>,
-    /// As it was before the first change, if that is to be compared with its redo.
+    /// The page before its first change, saved only if redo is checked.
     before: Option<Page>,
 }
 
-/// The consistency point of the last mini-transaction of this thread.
+/// Returns the consistency point of this thread's last mini-transaction.
 pub fn last_appended() -> Lsn {
     LAST_APPENDED.get()
 }
 
 thread_local! {
     static LAST_APPENDED: Cell<Lsn> = const { Cell::new(Lsn::ZERO) };
-    /// The buffer of [`Mtr::insert_like`].
+    /// A scratch buffer for [`Mtr::insert_with_delta`].
     static DELTA: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// Emptied vectors of the last MTR of this thread, so that the next one allocates nothing.
     static SPARE: RefCell<(Vec<LatchedPage>, Vec<PageChange>)> = const { RefCell::new((Vec::new(), Vec::new())) };
 }
 
-/// The reservation of a mini-transaction that has to wait for the throttle, or for room in the log.
+/// Reserves log space for a mini-transaction that has to wait for the throttle or for free log space.
 #[cold]
 fn wait_for_budget(pool: &BufferPool, records: u32, bytes: u32) -> PgResult<Budget> {
     if is_throttle_overdue() {
@@ -110,14 +110,14 @@ impl<'p> Mtr<'p> {
         self.adopt(pin.latch_exclusively())
     }
 
-    /// Latches a page exclusively if nobody has it latched.
+    /// Latches a page exclusively, unless that would have to wait.
     pub fn try_latch(&mut self, pin: &PinnedPage) -> Option<Latched> {
         self.assert_not_latched(pin);
         let latch = pin.try_latch_exclusively()?;
         Some(self.adopt(latch))
     }
 
-    /// As [`Mtr::latch`], unless this MTR has the page already: then that.
+    /// Like [`Mtr::latch`], but returns the existing handle if this MTR has already latched the page.
     pub fn latch_once(&mut self, pin: &PinnedPage) -> Latched {
         let is_it =
             |page: &LatchedPage| page.latch.as_ref().is_some_and(|latch| latch.guard.page_id() == pin.id());
@@ -127,27 +127,27 @@ impl<'p> Mtr<'p> {
         }
     }
 
-    /// The page as it is now, with the changes made so far.
+    /// Returns the page, including the changes made so far.
     #[inline]
     pub fn page(&self, page: Latched) -> &Page {
         &self.pages[page.0].latch.as_ref().expect("the page was released").guard
     }
 
-    /// Lets go of a page that this MTR has not changed.
+    /// Releases the latch of a page that this MTR has not changed.
     ///
     /// # Panics
-    /// When it has.
+    /// If this MTR has changed the page.
     pub fn release(&mut self, page: Latched) {
         let latched = &mut self.pages[page.0];
         assert!(latched.change.is_none(), "a changed page stays latched until the MTR commits");
         latched.latch = None;
     }
 
-    /// Applies one operation now and records it.
+    /// Applies one operation to the page immediately and records it.
     ///
     /// # Panics
-    /// When the page cannot take the operation or the MTR's budget is used up: the caller checks both before
-    /// its first change, for after it there is no way back.
+    /// If the operation cannot be applied to the page, or the MTR's budget is used up. The caller must check both
+    /// before its first change, because changes cannot be undone.
     pub fn change(&mut self, page: Latched, op: &Op<'_>) {
         let latched = &mut self.pages[page.0];
         let image = &mut latched.latch.as_mut().expect("the page was released").guard;
@@ -179,10 +179,10 @@ impl<'p> Mtr<'p> {
         assert!(self.ops_bytes <= self.budget_bytes, "the MTR has more bytes than it reserved");
     }
 
-    /// Inserts an item without shifting slots, and records its difference from the item in `source` if that is shorter.
+    /// Inserts an item without shifting slots. Logs it as a delta against the item in slot `source` if that is shorter.
     ///
     /// # Panics
-    /// As [`Mtr::change`].
+    /// See [`Mtr::change`].
     pub fn insert_like(&mut self, page: Latched, slot: u16, source: u16, bytes: &[u8]) {
         DELTA.with_borrow_mut(|delta| {
             delta.clear();
@@ -195,7 +195,8 @@ impl<'p> Mtr<'p> {
         });
     }
 
-    /// Latches a page and makes it blank. Its record, with any changes that follow, needs no earlier version.
+    /// Latches a page and discards its content. The page's record, including any later changes in this MTR, does not
+    /// depend on an earlier page version.
     pub(crate) fn discard(&mut self, pin: &PinnedPage) -> Latched {
         let page = self.latch(pin);
         self.change(page, &Op::Discard);
@@ -214,14 +215,14 @@ impl<'p> Mtr<'p> {
         self.ops_bytes
     }
 
-    /// Appends the records, stamps the pages, releases the latches; returns the consistency point. Without a
-    /// change there is nothing to append, and the answer is [`Lsn::ZERO`].
+    /// Appends the records, sets the page LSNs, releases the latches, and returns the consistency point. If nothing was
+    /// changed, appends nothing and returns [`Lsn::ZERO`].
     pub fn commit(self) -> Lsn {
         self.commit_stamped(|_| ())
     }
 
-    /// As [`Mtr::commit`]; calls `on_cpl` with the consistency point before the durable end can pass it.
-    /// It runs inside the append: it must be short, and wait for nothing.
+    /// Like [`Mtr::commit`], but calls `on_cpl` with the consistency point before the VDL can pass it. The callback
+    /// runs inside the append, so it must be short and must not wait.
     pub fn commit_stamped(mut self, on_cpl: impl FnOnce(Lsn)) -> Lsn {
         if self.used == 0 {
             return Lsn::ZERO;
@@ -266,7 +267,7 @@ impl<'p> Mtr<'p> {
         );
     }
 
-    /// Do is redo, checked: the records applied to the images before give the images now, byte for byte.
+    /// Asserts that applying the records to the pages' before-images reproduces the current pages byte for byte.
     #[cold]
     fn check_against_redo(&self) {
         use redoubt_page::{PgId, RecordFlags, RecordHeader, apply, decode_record, encode_record};
@@ -306,7 +307,8 @@ impl Drop for Mtr<'_> {
         assert!(self.used == 0, "an MTR that has changed pages was dropped without being committed");
         self.pages.clear();
         let (pages, changes) = (mem::take(&mut self.pages), mem::take(&mut self.changes));
-        // The thread-local may be gone when the thread is ending; then there is no next MTR to save for.
+        // The thread-local may already be destroyed if the thread is exiting. Then there is no next MTR to reuse the
+        // vectors.
         let _ = SPARE.try_with(|spare| *spare.borrow_mut() = (pages, changes));
     }
 }

@@ -1,7 +1,7 @@
-//! The buffer pool: which pages are in memory, fetching them, and dropping them again.
+//! The buffer pool: tracks the pages in memory, fetches them, and evicts them.
 //!
-//! It never writes a page to storage. What is dropped is what the storage tier can make again: a page whose LSN is at
-//! or below the durable end (storage.md, Reading). See the README for the locking rules.
+//! It never writes a page to storage. It evicts only pages that the storage tier can reconstruct: those whose LSN is at
+//! or below the VDL (storage.md, Reading). See the README for the locking rules.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -34,38 +34,38 @@ mod unread;
 pub(crate) use copies::CopySlot;
 pub use inspect::BufferState;
 
-/// How often a frame must be passed over before it goes, at most; as in PostgreSQL's clock.
+/// The maximum usage count of a frame: the number of clock sweeps that it survives unused, as in PostgreSQL.
 const MAX_USAGE: u8 = 4;
-/// Shards hold at least so many frames, so that a small pool is not split into useless parts.
+/// The minimum number of frames per shard, so that a small pool is not split into uselessly small parts.
 const MIN_SHARD_FRAMES: usize = 64;
 const MAX_SHARDS: usize = 128;
-/// This part of a full pool is what large scans have for themselves.
+/// Large scans use one in this many frames of a full pool.
 const PART_FOR_SCANS: usize = 8;
 /// Indexes of [`PoolInner::counters`].
 const HITS: usize = 0;
 const MTRS: usize = 1;
 
-/// Whether a page is likely to be wanted again.
+/// A hint on whether a page is likely to be accessed again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Like any other: the more often, the longer it stays.
+    /// Normal access: the more often a page is used, the longer it stays in the pool.
     Normal,
-    /// Once, in a scan larger than the pool: it leaves first.
+    /// A single access by a scan larger than the pool: the page is evicted first.
     Once,
 }
 
-/// The pages in memory. Cheap to clone; all clones are the same pool.
+/// The buffer pool. Cheap to clone; all clones refer to the same pool.
 #[derive(Clone)]
 pub struct BufferPool {
     inner: Arc<PoolInner>,
 }
 
 pub(crate) struct PoolInner {
-    /// No other pool of the process has it.
+    /// The pool's ID, unique within the process.
     number: u64,
     volume: Arc<dyn PageVolume>,
     shards: Box<[Shard]>,
-    /// Pages that each shard keeps.
+    /// The capacity of each shard, in pages.
     shard_capacity: AtomicUsize,
     read_points: Mutex<ReadPoints>,
     pages_fetched: AtomicU64,
@@ -80,14 +80,14 @@ pub(crate) struct PoolInner {
     last_changes: LastChanges,
 }
 
-/// The read points of the fetches under way, and the floor announced to the volume.
+/// The read points of the fetches in progress, and the read floor last reported to the volume.
 #[derive(Default)]
 struct ReadPoints {
     in_flight: BTreeMap<Lsn, u32>,
     announced: Lsn,
 }
 
-/// Where in the log one fetch reads, and its place in the sequence of round trips.
+/// The LSN at which one fetch reads, and its position in the chain of sequential round trips.
 #[derive(Clone, Copy)]
 struct ReadPoint {
     at: Lsn,
@@ -105,7 +105,8 @@ struct Table {
     slots: Vec<Slot>,
     hand: usize,
     loading: FxHashMap<PageId, Arc<Loading>>,
-    /// Pages wanted once that came since the table was full. The next one takes the place of the first.
+    /// The pages loaded with [`Access::Once`] since the table became full, oldest first. The next such page replaces
+    /// the oldest.
     passing: VecDeque<PageId>,
 }
 
@@ -113,14 +114,14 @@ struct Slot {
     id: PageId,
     frame: Frame,
     usage: AtomicU8,
-    /// It was fetched ahead, and counts as a read of whoever uses it first.
+    /// Whether the page was prefetched and not used yet. Its first user is charged with the read.
     is_ahead: AtomicBool,
-    /// It was asked for since [`BufferPool::take_used_pages`].
+    /// Whether the page was accessed since the last call of [`BufferPool::take_used_pages`].
     is_used: AtomicBool,
 }
 
 impl Slot {
-    /// A page that was fetched ahead counts as read for who pins it first.
+    /// Pins the page. A prefetched page counts as a read for the first thread that pins it.
     #[inline]
     fn pin(&self) -> PinnedPage {
         if self.is_ahead.load(Ordering::Relaxed) && self.is_ahead.swap(false, Ordering::Relaxed) {
@@ -131,11 +132,11 @@ impl Slot {
     }
 }
 
-/// A fetch under way; whoever else wants the page waits here instead of fetching it a second time.
+/// A fetch in progress. Other threads that need the page wait on this instead of fetching it again.
 struct Loading {
-    /// Of a fetch ahead, until somebody begins to finish it.
+    /// For a prefetch, its batch, until some thread takes it to complete it.
     batch: Mutex<Option<fetch_ahead::Batch>>,
-    /// What those who wait here show.
+    /// The wait event that waiting sessions report.
     event: Wait,
     done: Mutex<bool>,
     finished: Condvar,
@@ -146,30 +147,30 @@ struct Loading {
 pub struct PoolStats {
     /// Pages in memory now.
     pub pages: usize,
-    /// Pages asked for that were in memory.
+    /// Page requests served from memory.
     pub hits: u64,
     /// Pages fetched from the volume.
     pub pages_fetched: u64,
-    /// The longest chain of fetches of which each began when the one before had ended.
+    /// The length of the longest chain of fetches in which each began after the previous one had ended.
     pub round_trips: u64,
     /// Pages in the file cache now.
     pub file_pages: usize,
-    /// Pages read from it.
+    /// Pages read from the file cache.
     pub file_hits: u64,
-    /// Pages dropped to make room.
+    /// Pages evicted from the pool.
     pub pages_dropped: u64,
     /// Mini-transactions appended.
     pub mtrs: u64,
 }
 
 impl BufferPool {
-    /// When pages were changed.
+    /// Returns the table of each page's last-change LSN.
     pub fn last_changes(&self) -> &LastChanges {
         &self.inner.last_changes
     }
 
-    /// A pool that keeps about `shared_buffers_pages` pages of `volume`. It exceeds that rather than fail
-    /// when everything is pinned or not durable yet.
+    /// Creates a pool that keeps about `shared_buffers_pages` pages of `volume`. It grows beyond that instead of
+    /// failing if all pages are pinned or not yet durable.
     pub fn new(volume: Arc<dyn PageVolume>, shared_buffers_pages: usize) -> Self {
         static POOLS: AtomicU64 = AtomicU64::new(0);
         let shards = (shared_buffers_pages / MIN_SHARD_FRAMES).clamp(1, MAX_SHARDS);
@@ -197,13 +198,13 @@ impl BufferPool {
         }
     }
 
-    /// About how many pages it keeps.
+    /// Returns the pool's approximate capacity in pages.
     pub fn capacity_pages(&self) -> usize {
         self.inner.shards.len() * self.inner.shard_capacity.load(Ordering::Relaxed)
     }
 
-    /// Whether every mini-transaction from now on compares what it has done with what its records do to the page as it was,
-    /// byte by byte. It does until it is told otherwise. Takes two copies of each page that is changed.
+    /// Turns the redo check on or off; it is on initially. With it, every mini-transaction applies its records to the
+    /// pages' before-images and compares the result byte by byte. This costs two copies of each changed page.
     pub fn check_redo(&self, checks_redo: bool) {
         self.inner.checks_redo.store(checks_redo, Ordering::Relaxed);
     }
@@ -213,21 +214,21 @@ impl BufferPool {
         self.inner.checks_redo.load(Ordering::Relaxed)
     }
 
-    /// The volume underneath.
+    /// Returns the underlying volume.
     pub fn volume(&self) -> &Arc<dyn PageVolume> {
         &self.inner.volume
     }
 
-    /// The durable end of the log.
+    /// Returns the volume durable LSN (VDL).
     #[inline]
     pub fn vdl(&self) -> Lsn {
         self.inner.volume.vdl()
     }
 
-    /// Waits, announced, until `lsn` is durable.
+    /// Waits until `lsn` is durable, after notifying the runtime that the thread blocks.
     ///
     /// # Errors
-    /// When this instance is fenced; that never means that `lsn` was not made durable.
+    /// Fails if this instance is fenced. That does not imply that `lsn` is not durable.
     pub fn wait_durable(&self, lsn: Lsn) -> PgResult<()> {
         if self.vdl() >= lsn {
             return Ok(());
@@ -235,20 +236,20 @@ impl BufferPool {
         Wait::QuorumCommit.blocking(|| uncharged(|| self.inner.volume.wait_durable_blocking(lsn)))
     }
 
-    /// Pins a page, fetching it if it is not here. May block, so no latch may be held when it is not known
-    /// to be here.
+    /// Pins a page, fetching it if it is not in the pool. May block, so no latch may be held unless the page is known
+    /// to be in the pool.
     ///
     /// # Errors
-    /// What the volume says when it cannot supply the page.
+    /// Fails if the volume cannot supply the page.
     #[inline]
     pub fn pin(&self, id: PageId) -> PgResult<PinnedPage> {
         self.pin_for(id, Access::Normal)
     }
 
-    /// As [`BufferPool::pin`], saying how the page will be used.
+    /// Like [`BufferPool::pin`], with a hint on how the page will be used.
     ///
     /// # Errors
-    /// What the volume says when it cannot supply the page.
+    /// Fails if the volume cannot supply the page.
     #[inline]
     pub fn pin_for(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         match self.pin_cached(id, access) {
@@ -257,7 +258,7 @@ impl BufferPool {
         }
     }
 
-    /// Pins a page if it is here. Never blocks.
+    /// Pins a page if it is in the pool. Never blocks.
     #[inline]
     pub fn pin_cached(&self, id: PageId, access: Access) -> Option<PinnedPage> {
         let table = self.shard(id).table.read();
@@ -267,26 +268,27 @@ impl BufferPool {
         Some(slot.pin())
     }
 
-    /// Whether a page can be had without asking storage.
+    /// Whether a page is in the pool or the file cache, so that reading it needs no request to storage.
     pub fn is_local(&self, id: PageId) -> bool {
         self.shard(id).table.read().places.contains_key(&id)
             || self.inner.file_cache.get().is_some_and(|cache| cache.find(id).is_some())
     }
 
-    /// A backtrack has made the space allocator forget which pages below this one have had records.
+    /// Declares that any page below `pages` may have log records. This is needed after a backtrack, when the space
+    /// allocator no longer has that information.
     pub(crate) fn set_touched_pages(&self, pages: u64) {
         self.inner.touched_pages.store(pages, Ordering::Relaxed);
     }
 
-    /// Pins a page that no record has ever touched, without asking the volume. The space allocator knows
-    /// which these are.
+    /// Pins a page that no record has ever touched, without fetching it from the volume. The space allocator tracks
+    /// which pages these are.
     pub(crate) fn pin_untouched(&self, id: PageId) -> PgResult<PinnedPage> {
         let shard = self.shard(id);
         let table = shard.table.write();
         let is_doubtful = id.get() < self.inner.touched_pages.load(Ordering::Relaxed);
         if is_doubtful || table.places.contains_key(&id) || table.loading.contains_key(&id) {
-            // Somebody may scan ahead. Installing a page that is being fetched would let it be changed, made durable
-            // and dropped before the fetch installs its old version.
+            // Another thread may be reading ahead. If a page were installed while it is being fetched, it could be
+            // changed, made durable and evicted before the fetch installs its old version.
             drop(table);
             return self.pin(id);
         }
@@ -301,17 +303,17 @@ impl BufferPool {
         })
     }
 
-    /// Starts a mini-transaction that may change up to `max_records` pages with up to `max_bytes` of operations.
-    /// Waits for room in the log, so no latch may be held.
+    /// Starts a mini-transaction that may change up to `max_records` pages with up to `max_bytes` of operations. Waits
+    /// for free log space, so no latch may be held.
     ///
     /// # Errors
-    /// When this instance is fenced, or the volume cannot be written.
+    /// Fails if this instance is fenced, or the volume cannot be written.
     pub fn begin_mtr(&self, max_records: usize, max_bytes: usize) -> PgResult<Mtr<'_>> {
         assert_no_latch_held("reserving log space");
         Mtr::begin(self, max_records, max_bytes)
     }
 
-    /// Counters.
+    /// Returns the pool's statistics.
     pub fn stats(&self) -> PoolStats {
         PoolStats {
             pages: self.inner.shards.iter().map(|shard| shard.table.read().slots.len()).sum(),
@@ -336,7 +338,7 @@ impl BufferPool {
         self.inner.file_cache.get().map(FileCache::pages).unwrap_or_default()
     }
 
-    /// Drops every page that may be dropped, whatever its usage.
+    /// Evicts every evictable page, regardless of its usage count.
     pub fn drop_unpinned(&self) {
         for shard in &self.inner.shards {
             let mut table = shard.table.write();
@@ -353,7 +355,7 @@ impl BufferPool {
         }
     }
 
-    /// Tells the volume which old page versions nobody here will ask for any more.
+    /// Reports the read floor to the volume: this pool will not request page versions below it.
     pub fn advance_read_floor(&self) {
         let mut points = self.inner.read_points.lock();
         let floor = points.in_flight.keys().next().copied().unwrap_or_else(|| self.vdl());
@@ -394,7 +396,7 @@ impl BufferPool {
         }
     }
 
-    /// Fetches a page whose `loading` entry is ours.
+    /// Fetches a page. The caller must own the page's `loading` entry.
     fn fetch(&self, id: PageId, access: Access) -> PgResult<PinnedPage> {
         assert_no_latch_held("fetching a page");
         Count::BlocksRead.note(1);
@@ -404,8 +406,8 @@ impl BufferPool {
         {
             return Ok(PinnedPage::new(id, self.take_in(fetching, page, access)?));
         }
-        // The read point is taken after the entry was made: between the two, nobody else can have fetched
-        // the page, changed it, and dropped it again.
+        // The read point is taken after the entry was created, so no other thread can have fetched the page, changed it
+        // and evicted it in between.
         let point = self.begin_read();
         ColdReads::note();
         let fetched = Wait::PageFetch.during(|| self.inner.volume.read_page(id, point.at));
@@ -413,7 +415,8 @@ impl BufferPool {
         Ok(PinnedPage::new(id, self.take_in(fetching, fetched?, access)?))
     }
 
-    /// Has a reader keep the records of a page that is about to be fetched. Says whether this is a reader.
+    /// On a reader, makes replay buffer the records of a page that is about to be fetched. Returns whether this is a
+    /// reader.
     fn keep_records_of(&self, id: PageId) -> bool {
         self.inner.replay.lock().map(|mut core| core.begin_fetch(id)).is_some()
     }
@@ -452,7 +455,7 @@ impl BufferPool {
             points.in_flight.remove(&at);
         }
         drop(points);
-        // Images go no further than the floor, and reads are cheapest from images.
+        // Storage builds page images only up to the read floor, and reads from images are the cheapest.
         self.advance_read_floor();
     }
 
@@ -505,8 +508,8 @@ impl BufferPool {
         self.write_to_file(table, leaving);
     }
 
-    /// Every page that leaves passes here, under its table's lock: the file cache must learn of its newest version, and
-    /// its copy must be withdrawn before it can come back.
+    /// Handles a page's eviction. It must be called for every evicted page, under the table's lock: the file cache must
+    /// record the page's newest version, and its shared copy must be invalidated, before the page can be loaded again.
     fn see_off(&self, slot: Slot) -> Option<Unwritten> {
         self.inner.pages_dropped.fetch_add(1, Ordering::Relaxed);
         let page = Arc::into_inner(slot.frame).expect("a page that is dropped has no pin").into_inner().page;
@@ -518,7 +521,7 @@ impl BufferPool {
         cache.admit(page)
     }
 
-    /// Unlocks the table, then writes.
+    /// Unlocks the table, then writes the evicted pages to the file cache.
     fn write_to_file(&self, table: RwLockWriteGuard<'_, Table>, leaving: Vec<Unwritten>) {
         drop(table);
         if let Some(cache) = self.inner.file_cache.get() {
@@ -544,7 +547,7 @@ impl Loading {
     }
 }
 
-/// Wakes those who wait for a fetch, however it ends.
+/// A guard that wakes the threads waiting for a fetch, whether it succeeds or fails.
 struct Ending<'a>(&'a Loading);
 
 impl Drop for Ending<'_> {
@@ -554,11 +557,11 @@ impl Drop for Ending<'_> {
     }
 }
 
-/// Takes the `loading` entry away again, however the fetch ends.
+/// A guard that removes the page's `loading` entry, whether the fetch succeeds or fails.
 struct Fetching<'a> {
     pool: &'a BufferPool,
     id: PageId,
-    /// Replay keeps the page's records meanwhile.
+    /// Whether replay is buffering the page's records during the fetch.
     is_replayed: bool,
     is_ahead: bool,
 }
@@ -576,7 +579,7 @@ fn new_frame(page: Page) -> Frame {
     Arc::new(RwLock::new(Contents { page, copy_slot: CopySlot::default() }))
 }
 
-/// Fibonacci hashing: neighbouring pages get different low bits.
+/// Hashes a page ID by Fibonacci hashing, so that adjacent pages get different low bits.
 #[inline]
 fn spread(id: PageId) -> usize {
     (id.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize

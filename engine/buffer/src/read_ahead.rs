@@ -1,5 +1,5 @@
-//! How far to read ahead. Storage answers many questions at once in little more time than one, so whoever knows what he
-//! will read next asks for more with every miss. Work on cached pages never gets here.
+//! Sizing of the read-ahead window. Storage serves many concurrent requests in little more time than one, so a scan
+//! that can predict its next pages requests more of them after every miss. Scans of cached pages never read ahead.
 
 use std::cell::Cell;
 
@@ -7,25 +7,27 @@ use crate::BufferPool;
 
 const FIRST_WINDOW: usize = 4;
 const MAX_WINDOW: usize = 256;
-/// A window is at most this part of the pool: its pages have to stay until they are read.
+/// A window is at most the pool's capacity divided by this, because its pages must stay in the pool until they are
+/// read.
 const POOL_PART: usize = 64;
 
 thread_local! {
     static COLD_READS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// A reading of how many pages this thread has been the first to use since they came from storage.
+/// A snapshot of this thread's count of cold reads: pages that it was the first to use after they were fetched from
+/// storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ColdReads(u32);
 
 impl ColdReads {
-    /// The reading now.
+    /// Returns the current count.
     #[inline]
     pub fn now() -> Self {
         Self(COLD_READS.get())
     }
 
-    /// Whether there have been any since.
+    /// Whether the thread has done a cold read since this snapshot was taken.
     #[inline]
     pub fn have_grown(self) -> bool {
         self != Self::now()
@@ -40,25 +42,27 @@ impl ColdReads {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadAhead {
     next_window: u16,
-    /// Items of the last window that are still to come.
+    /// The number of items in the last window that have not been reached yet.
     covered: u16,
     last_step: Option<ColdReads>,
 }
 
 impl ReadAhead {
-    /// The largest window, for a pass that is sure to read to its end.
+    /// Returns the largest window, for a scan that is certain to read to its end.
     pub fn max_window(pool: &BufferPool) -> usize {
         (pool.capacity_pages() / POOL_PART).clamp(1, MAX_WINDOW)
     }
 
-    /// After a miss: how many of the next items to fetch. None the first time, because one may be all that is wanted.
+    /// Called after a miss. Returns how many of the next items to prefetch. The first call returns zero, because the
+    /// caller may need only one item.
     pub fn grow(&mut self, pool: &BufferPool) -> usize {
         let window = usize::from(self.next_window);
         self.next_window = (window * 2).max(FIRST_WINDOW).min(Self::max_window(pool)) as u16;
         window
     }
 
-    /// Before each item of a list, for those who do not see their misses: how many items to fetch now, from this one on.
+    /// Called before each item of a list, by callers that cannot observe their own misses. Returns how many items to
+    /// prefetch now, starting with this one.
     #[inline]
     pub fn step(&mut self, pool: &BufferPool) -> usize {
         self.covered = self.covered.saturating_sub(1);
@@ -69,7 +73,7 @@ impl ReadAhead {
         self.covered.into()
     }
 
-    /// Only so many items of the last step could be fetched.
+    /// Shortens the current window because only `items` of its items could be prefetched.
     pub fn end_window_after(&mut self, items: usize) {
         self.covered = usize::from(self.covered).min(items) as u16;
     }

@@ -1,18 +1,18 @@
-//! Relations on the flat volume: who owns which pages.
+//! The space allocator, which assigns the pages of the flat volume to relations.
 //!
-//! The volume is one sequence of pages, cut into extents of 16. A relation is a set of extents, found through
-//! its root page, which is found through the relation directory. Everything is kept in pages and changed
-//! through mini-transactions, so that a crash at any consistency point leaves it whole.
+//! The volume is one sequence of pages, divided into extents of 16. A relation is a set of extents, found through its
+//! root page, which is found through the relation directory. All of this is stored in pages and changed through
+//! mini-transactions, so it is consistent after a crash at any consistency point.
 //!
 //! ```text
-//! page 0         control page: ceilings, frontier, head of the free list, counters
+//! page 0         control page: reserved ID limits, first unused extent, head of the free list, counters
 //! page 1..       directory pages, chained; one entry per relation fork
-//! other extents  a relation's: its first page is the root, the rest are blocks 0, 1, 2, ...
+//! other extents  owned by relations: a relation's first page is its root, the rest are blocks 0, 1, 2, ...
 //! ```
 //!
-//! Creation and removal are transactional by sweeping, not by undo: an entry names the transaction that
-//! created it and the one that dropped it, and [`Space::sweep`] frees what belongs to nobody (storage.md,
-//! "Relations on the flat volume").
+//! Creating and dropping a relation is made transactional by sweeping, not by undo. A directory entry records the
+//! transactions that created and dropped it, and [`Space::sweep`] frees relations whose creation aborted or whose drop
+//! is visible to all (storage.md, "Relations on the flat volume").
 
 mod backtrack;
 mod control;
@@ -52,17 +52,17 @@ pub type BlockNo = u32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RelNode(pub u32);
 
-/// Which of the sequences of blocks that one relation consists of.
+/// A relation fork: one of the sequences of blocks that make up a relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Fork {
-    /// The rows, or the index.
+    /// The table's rows or the index's entries.
     Main = 0,
-    /// How much room there is in each block.
+    /// The free space map.
     FreeSpace = 1,
-    /// Which blocks everybody sees all of.
+    /// The visibility map.
     Visibility = 2,
-    /// Values too long for their rows.
+    /// Out-of-line (TOASTed) values.
     Overflow = 3,
 }
 
@@ -87,7 +87,8 @@ impl RelKey {
     }
 }
 
-/// Transaction status pages; the first of the numbers below [`FIRST_ORDINARY_NODE`] that this crate knows.
+/// Transaction status pages. This is the first of the reserved numbers below [`FIRST_ORDINARY_NODE`] that this crate
+/// defines.
 pub const TRANSACTION_STATUS_NODE: RelNode = RelNode(1);
 /// Records of prepared transactions.
 pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
@@ -95,9 +96,9 @@ pub const PREPARED_TRANSACTIONS_NODE: RelNode = RelNode(2);
 pub const REPLICATION_STATE_NODE: RelNode = RelNode(3);
 /// The change log of logical replication.
 pub const CHANGE_LOG_NODE: RelNode = RelNode(4);
-/// The counters that autovacuum goes by.
+/// The table modification counters that drive autovacuum.
 pub const TABLE_COUNTERS_NODE: RelNode = RelNode(7);
-/// The list of sequences that are logged ahead.
+/// The list of sequences whose values are logged in advance.
 pub const LOGGED_AHEAD_NODE: RelNode = RelNode(8);
 /// The console's history.
 pub const HISTORY_NODE: RelNode = RelNode(9);
@@ -105,32 +106,33 @@ pub const HISTORY_NODE: RelNode = RelNode(9);
 pub const EVENTS_NODE: RelNode = RelNode(10);
 /// Commit timestamps.
 pub const COMMIT_TIMESTAMPS_NODE: RelNode = RelNode(12);
-/// Numbers below are given out by hand, in this crate and in the catalog's bootstrap facts.
+/// The first dynamically assigned number. Lower numbers are assigned statically, in this crate and in the catalog's
+/// bootstrap data.
 pub const FIRST_ORDINARY_NODE: u32 = 16384;
 
 /// The space allocator of one volume.
 pub struct Space {
     pool: BufferPool,
     control: Control,
-    /// Held while extents change hands; README, rule 5.
+    /// The free extent state. It is locked while extents are allocated or freed (README, rule 5).
     allocator: Mutex<Allocator>,
     directory: RwLock<Directory>,
 }
 
 impl Space {
-    /// Makes an empty volume ready for use.
+    /// Formats an empty volume and opens it.
     ///
     /// # Errors
-    /// When the volume is not empty, or what the volume says.
+    /// Fails if the volume is not empty, or cannot be read or written.
     pub fn create(pool: &BufferPool, system_identifier: u64) -> PgResult<Self> {
         control::format(pool, system_identifier)?;
         Self::open(pool)
     }
 
-    /// Whether anything was ever written to the volume.
+    /// Whether the volume has been formatted.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be read.
     pub fn is_formatted(pool: &BufferPool) -> PgResult<bool> {
         Ok(pool.pin(control::CONTROL_PAGE)?.read().is_initialised())
     }
@@ -146,81 +148,83 @@ impl Space {
         Ok(Self { pool: pool.clone(), control, allocator, directory })
     }
 
-    /// The pool through which everything here goes.
+    /// Returns the buffer pool through which the volume is accessed.
     pub fn pool(&self) -> &BufferPool {
         &self.pool
     }
 
-    /// The number given when the volume was made.
+    /// Returns the system identifier assigned when the volume was created.
     pub fn system_identifier(&self) -> u64 {
         self.control.system_identifier()
     }
 
-    /// The value below which ids of this kind may have been used, or may be used without asking again.
+    /// Returns the reserved limit for this kind of ID. IDs below it may already have been used, and may be assigned
+    /// without a new reservation.
     pub fn ceiling(&self, which: Ceiling) -> u64 {
         self.control.ceiling(which)
     }
 
-    /// Raises a ceiling to at least `to` and returns it. The record precedes whatever the caller does
-    /// beneath it, so nothing has to be waited for.
+    /// Raises a reserved limit to at least `to` and returns it. The caller need not wait for durability, because the
+    /// record precedes any record that uses the newly reserved IDs.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be written.
     pub fn raise_ceiling(&self, which: Ceiling, to: u64) -> PgResult<u64> {
         self.control.raise_ceiling(&self.pool, which, to)
     }
 
-    /// A number that upper layers keep on the control page; 0 until set.
+    /// Returns a value that higher layers store on the control page. It is 0 until set.
     pub fn register(&self, which: Register) -> u64 {
         self.control.register(which)
     }
 
-    /// Sets such a number.
+    /// Sets a register on the control page.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be written.
     pub fn set_register(&self, which: Register, value: u64) -> PgResult<()> {
         self.control.set_register(&self.pool, which, value)
     }
 
-    /// Appends a record that says only what time it is.
+    /// Appends a time mark: a record that contains only the given time.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be written.
     pub fn mark_time(&self, time_us: i64) -> PgResult<()> {
         self.control.mark_time(&self.pool, time_us)
     }
 
-    /// The last time that this instance has marked; 0 before the first.
+    /// Returns the time of the last time mark that this instance appended, or 0 if there is none.
     pub fn last_time_mark_us(&self) -> i64 {
         self.control.last_time_mark_us()
     }
 
-    /// Counts a commit that readers must take locks for, as the first change of its mini-transaction.
+    /// Increments the count of exclusive commits: those for which readers must take locks. This must be the first
+    /// change of the commit's mini-transaction.
     pub fn count_exclusive_commit(&self, mtr: &mut Mtr<'_>) {
         self.control.count_exclusive_commit(mtr);
     }
 
-    /// Whether a reader's next records count one. They are not applied.
+    /// Whether the next records that a reader will replay contain an exclusive commit. The records are not applied.
     ///
     /// # Errors
-    /// When they do not fit the control page.
+    /// Fails if they cannot be applied to the control page.
     pub fn has_exclusive_commit(&self, records: &[u8]) -> PgResult<bool> {
         self.control.has_exclusive_commit(records)
     }
 
-    /// Makes an empty relation fork that belongs to transaction `creator` (0: to everybody, for good).
+    /// Creates an empty relation fork on behalf of transaction `creator`. With 0, the creation is not transactional.
     ///
     /// # Errors
-    /// When there is one already, or what the volume says.
+    /// Fails if the fork already exists, or the volume cannot be read or written.
     pub fn create_relation(&self, key: RelKey, creator: u64) -> PgResult<Arc<Relation>> {
         directory::create_relation(self, key, creator)
     }
 
-    /// Opens a relation fork, if there is one.
+    /// Opens a relation fork, if it exists.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be read.
     pub fn relation(&self, key: RelKey) -> PgResult<Option<Arc<Relation>>> {
         let (root, cached) = match self.directory.read().find(key) {
             Some(entry) => (entry.root, entry.relation.clone()),
@@ -230,15 +234,16 @@ impl Space {
             return Ok(Some(relation));
         }
         let root = self.pool.pin(root)?;
-        // Latched until the directory has the handle: replay either finds it there, or has changed the page before.
+        // The root stays latched until the handle is in the directory. Replay then either finds the handle, or has
+        // already changed the page.
         let root = root.read();
         if root.is_blank() {
-            // It was freed since the directory was asked.
+            // The relation was freed after the directory lookup.
             return Ok(None);
         }
         let opened = Arc::new(Relation::new(key, root.page_id()));
         opened.load(&root)?;
-        // Two may open it at once; all must use the same handle, for its length is kept there.
+        // Two threads may open the fork concurrently. All must use the same handle, because it caches the length.
         Ok(self.directory.write().find_mut(key).map(|entry| entry.relation.get_or_insert(opened).clone()))
     }
 
@@ -247,15 +252,15 @@ impl Space {
         self.directory.read().find(key)?.relation.clone()
     }
 
-    /// The transaction whose failure would undo a relation fork's creation; 0 when that is settled.
+    /// Returns the transaction whose abort would undo the fork's creation, or 0 if the creation is final.
     pub fn creator(&self, key: RelKey) -> u64 {
         self.directory.read().find(key).map_or(0, |entry| entry.creator())
     }
 
-    /// Opens a relation fork that must be there.
+    /// Opens a relation fork that must exist.
     ///
     /// # Errors
-    /// `58P01` when it is not, or what the volume says.
+    /// `58P01` if it does not exist, or any error from the volume.
     pub fn existing_relation(&self, key: RelKey) -> PgResult<Arc<Relation>> {
         self.relation(key)?.ok_or_else(|| {
             let RelKey { node: RelNode(node), fork } = key;
@@ -263,28 +268,28 @@ impl Space {
         })
     }
 
-    /// Marks a relation fork as dropped by transaction `dropper`. It stays usable; [`Space::sweep`] frees it
-    /// once the drop has committed and nobody can see the time before it.
+    /// Marks a relation fork as dropped by transaction `dropper`. The fork stays usable. [`Space::sweep`] frees it once
+    /// the drop has committed and is visible to all snapshots.
     ///
     /// # Errors
-    /// `58P01` when there is none, or what the volume says.
+    /// `58P01` if the fork does not exist, or any error from the volume.
     pub fn drop_relation(&self, key: RelKey, dropper: u64) -> PgResult<()> {
         directory::mark_dropped(self, key, dropper)
     }
 
-    /// The forks that a relation has, dropped or not. The main one comes first.
+    /// Returns a relation's forks, including dropped ones. The main fork comes first.
     pub fn forks_of(&self, node: RelNode) -> Vec<RelKey> {
         let directory = self.directory.read();
         let keys = Fork::ALL.into_iter().map(|fork| RelKey { node, fork });
         keys.filter(|key| directory.find(*key).is_some()).collect()
     }
 
-    /// The relations that have been freed since the last call, here or by the writer whose records are replayed.
+    /// Returns the relations freed since the last call, either by this instance or, on a reader, by the writer.
     pub fn take_removed(&self) -> Vec<RelNode> {
         self.directory.write().take_removed()
     }
 
-    /// All relation forks there are, dropped or not, in no order.
+    /// Returns all relation forks, including dropped ones, in no particular order.
     pub fn relation_keys(&self) -> Vec<RelKey> {
         self.directory.read().keys()
     }
@@ -303,13 +308,13 @@ impl Space {
         relation.page_of(&self.pool, block)
     }
 
-    /// [`BufferPool::prefetch_items`] by block and slot.
+    /// Like [`BufferPool::prefetch_items`], with items given by block and slot.
     pub fn prefetch_items(&self, relation: &Relation, items: impl Iterator<Item = (BlockNo, u16)>) {
         self.pool
             .prefetch_items(items.map_while(|(block, slot)| Some((relation.known_page_of(block)?, slot))));
     }
 
-    /// Pins a block if neither it nor the map that leads to it has to be fetched. Never blocks.
+    /// Pins a block if neither it nor its extent map page has to be fetched. Never blocks.
     pub fn pin_cached(&self, relation: &Relation, block: BlockNo) -> Option<PinnedPage> {
         self.pool.pin_cached(relation.known_page_of(block)?, Access::Normal)
     }
@@ -317,26 +322,26 @@ impl Space {
     /// Pins a block.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the block does not exist or cannot be read.
     #[inline]
     pub fn pin(&self, relation: &Relation, block: BlockNo) -> PgResult<PinnedPage> {
         self.pin_for(relation, block, Access::Normal)
     }
 
-    /// Pins a block, saying how it will be used.
+    /// Pins a block, with a hint on how it will be used.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the block does not exist or cannot be read.
     #[inline]
     pub fn pin_for(&self, relation: &Relation, block: BlockNo, access: Access) -> PgResult<PinnedPage> {
         let page = self.page_of(relation, block)?;
         relation.reads.pinning(|| self.pool.pin_for(page, access))
     }
 
-    /// Adds one block, empty and initialised with `kind` and `special`, and pins it.
+    /// Appends an empty block, initialised with `kind` and `special`, and pins it.
     ///
     /// # Errors
-    /// `54000` when the relation has as many blocks as there can be, or what the volume says.
+    /// `54000` if the relation has reached the maximum size, or any error from the volume.
     pub fn extend(
         &self,
         relation: &Relation,
@@ -365,18 +370,20 @@ impl Space {
         Ok((block, page))
     }
 
-    /// Frees the relations that belong to nobody any more; see [`Fate`]. Returns how many went.
+    /// Frees the relations whose creation aborted or whose drop is visible to all; see [`TransactionOutcome`]. Returns
+    /// the number of forks freed.
     ///
     /// # Errors
-    /// What `fate` or the volume says. What was freed until then stays freed.
+    /// Returns any error from `outcome_of` or the volume. Relations freed before the error stay freed.
     pub fn sweep(&self, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
         sweep::sweep(self, usize::MAX, fate)
     }
 
-    /// As [`Space::sweep`], but it gives up after a few unsettled transactions. One old snapshot leaves any number of them so.
+    /// Like [`Space::sweep`], but stops after a few unsettled transactions. A single old snapshot can keep any number
+    /// of transactions unsettled.
     ///
     /// # Errors
-    /// As there.
+    /// See [`Space::sweep`].
     pub fn sweep_oldest(&self, fate: &mut dyn FnMut(u64) -> PgResult<Fate>) -> PgResult<usize> {
         const MAX_UNSETTLED: usize = 8;
         sweep::sweep(self, MAX_UNSETTLED, fate)
@@ -388,7 +395,7 @@ impl Space {
     }
 }
 
-/// `XX001`: a page that storage vouches for does not hold what it should.
+/// Returns the `XX001` error for a page that passed storage's checks but has unexpected content.
 pub(crate) fn damaged(page: PageId, what: &str) -> PgError {
     PgError::damaged_data(format!("page {page} is damaged: {what}"))
 }

@@ -1,7 +1,7 @@
-//! Counters that many cores add to without sharing a cache line.
+//! Counters that many cores can increment without sharing a cache line.
 //!
-//! They begin as one line. A thread that finds another writing it at the same moment spreads them over [`STRIPES`] lines,
-//! and moves to another stripe whenever that happens again. So only busy counters take memory.
+//! They start as a single cache line. A thread that detects a concurrent write expands them to [`STRIPES`] lines, and
+//! moves to another stripe whenever it detects one again. Only contended counters therefore use the extra memory.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -13,7 +13,7 @@ thread_local! {
     static STRIPE: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Up to eight counters, by their index.
+/// Up to eight striped counters, addressed by index.
 #[derive(Default)]
 pub(crate) struct Striped {
     first: Stripe,
@@ -25,7 +25,7 @@ pub(crate) struct Striped {
 struct Stripe([AtomicU64; 8]);
 
 impl Striped {
-    /// Returns what this thread's part was before.
+    /// Adds to a counter, and returns the previous value of this thread's stripe.
     #[inline]
     pub(crate) fn add(&self, index: usize, amount: u64) -> u64 {
         let part = self.own_part(index);

@@ -1,7 +1,8 @@
-//! Where sessions wait for the volume's throttle, which keeps bulk writes from delaying commits (decision 86).
+//! The points at which sessions wait for the volume's throttle, which keeps bulk writes from delaying commits (decision
+//! 86).
 //!
-//! A session waits only where it holds no latch and no shared mutex: before it changes a row or an index entry, and after a
-//! transaction. Code that writes a megabyte without passing such a place waits in [`BufferPool::begin_mtr`].
+//! A session waits only where it holds no latch and no shared mutex: before it changes a row or an index entry, and
+//! after a transaction. Code that writes a megabyte without reaching such a point waits in [`BufferPool::begin_mtr`].
 
 use redoubt_client::{DeferredThrottle, is_throttle_due, throttle_between_transactions};
 use redoubt_error::PgResult;
@@ -10,31 +11,31 @@ use crate::Wait;
 use crate::pool::BufferPool;
 
 impl BufferPool {
-    /// Waits if the session has written much and the log is behind. It costs a comparison otherwise.
+    /// Waits if the session has written a lot and the log is behind. Otherwise it costs only a comparison.
     ///
     /// # Errors
-    /// The interrupt that ends the statement.
+    /// Fails if the statement is interrupted while waiting.
     #[inline]
     pub fn throttle(&self) -> PgResult<()> {
         if is_throttle_due() { self.wait_for_admission() } else { Ok(()) }
     }
 
-    /// Waits for the throttle now, so as not to wait under a mutex that is taken next.
+    /// Waits for the throttle now, to avoid waiting under a mutex that the caller takes next.
     ///
     /// # Errors
-    /// As [`BufferPool::throttle`].
+    /// See [`BufferPool::throttle`].
     pub fn defer_throttle(&self) -> PgResult<DeferredThrottle> {
         self.throttle()?;
         Ok(DeferredThrottle::begin())
     }
 
-    /// Whether [`BufferPool::throttle`] would wait. For writes that can be left out.
+    /// Whether [`BufferPool::throttle`] would wait. It lets callers skip optional writes.
     pub fn is_throttled(&self) -> bool {
         is_throttle_due() && self.volume().request_admission().is_some()
     }
 
-    /// For the end of a transaction, when the session holds no row locks and cannot fail. A long wait asks `gives_up` now
-    /// and then.
+    /// Waits for the throttle at the end of a transaction, when the session holds no row locks and must not fail. A
+    /// long wait polls `should_stop` and ends if it returns true.
     #[inline]
     pub fn throttle_after_transaction(&self, gives_up: impl Fn() -> bool) {
         throttle_between_transactions(|| self.wait_for_admission_unless(&gives_up));

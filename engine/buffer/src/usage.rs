@@ -1,7 +1,8 @@
-//! Counting work where it is done.
+//! Resource usage counters.
 //!
-//! Each thread has running totals ([`Usage`]). A statement keeps its thread, so what a plan node, a statement or a session
-//! has used is the difference of two readings. What is asked for by relation is also counted in [`Reads`].
+//! Each thread has running totals ([`Usage`]). A statement stays on one thread, so the usage of a plan node, a
+//! statement or a session is the difference of two readings. Per-relation statistics are also counted in
+//! [`RelationReadStats`].
 
 use std::cell::Cell;
 use std::ops::{AddAssign, Index, Sub};
@@ -9,18 +10,18 @@ use std::sync::atomic::Ordering;
 
 use crate::striped::Striped;
 
-/// What is counted. The first five are also counted by relation.
+/// A usage counter. The first five are also counted per relation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
     /// Blocks found in the pool.
     BlocksHit,
     /// Blocks that came from storage or the file cache, counted at their first use.
     BlocksRead,
-    /// Scans begun.
+    /// Scans started.
     Scans,
-    /// Rows of sequential scans, and entries of index scans.
+    /// Rows returned by sequential scans, and entries returned by index scans.
     Returned,
-    /// Live rows that an index led to.
+    /// Live rows fetched through an index.
     Fetched,
     /// Rows inserted.
     Inserted,
@@ -30,13 +31,13 @@ pub enum Count {
     Deleted,
     /// Redo records.
     RedoRecords,
-    /// Bytes of their operations.
+    /// Bytes of operations in redo records.
     RedoBytes,
-    /// Temporary files made.
+    /// Temporary files created.
     TempFiles,
-    /// Bytes read from them.
+    /// Bytes read from temporary files.
     TempReadBytes,
-    /// Bytes written to them.
+    /// Bytes written to temporary files.
     TempWrittenBytes,
     /// Transactions committed.
     Commits,
@@ -44,17 +45,17 @@ pub enum Count {
     Rollbacks,
     /// Statements that ended in a deadlock.
     Deadlocks,
-    /// Sessions begun.
+    /// Sessions started.
     Sessions,
-    /// Sessions that an operator has ended.
+    /// Sessions terminated by an operator.
     SessionsKilled,
-    /// Sessions whose client went without a word.
+    /// Sessions whose client connection was lost.
     SessionsAbandoned,
-    /// Sessions that another fatal error has ended.
+    /// Sessions ended by any other fatal error.
     SessionsFatal,
-    /// Sessions of a reader that were ended for a lock that the writer's commits need.
+    /// Sessions on a reader that were terminated because they held a lock needed to replay the writer's commits.
     LockConflicts,
-    /// Those that were ended because their snapshot was too old.
+    /// Sessions on a reader that were terminated because their snapshot was too old.
     SnapshotConflicts,
     /// Time waiting for blocks from storage or the file cache.
     BlockReadUs,
@@ -68,7 +69,7 @@ pub enum Count {
 
 const COUNTS: usize = Count::SessionUs as usize + 1;
 const BY_RELATION: usize = Count::Fetched as usize + 1;
-/// Where [`Reads`] has the time of the last scan, behind the counts.
+/// The index at which [`RelationReadStats`] stores the time of the last scan, after the counters.
 const LAST_SCAN: usize = BY_RELATION;
 
 thread_local! {
@@ -100,7 +101,7 @@ impl Usage {
         Usage(TOTALS.get())
     }
 
-    /// Adds to this thread's totals what another has done for it.
+    /// Adds this usage to the current thread's totals, for work that another thread did on its behalf.
     pub fn note(self) {
         let mut totals = Usage::so_far();
         totals += self;
@@ -117,7 +118,7 @@ impl Usage {
         });
     }
 
-    /// A count of bytes, in blocks.
+    /// Returns the value of a byte counter, converted to blocks.
     pub fn blocks(&self, bytes: Count) -> u64 {
         self[bytes].div_ceil(redoubt_page::PAGE_BYTES as u64)
     }
@@ -147,19 +148,20 @@ impl AddAssign for Usage {
     }
 }
 
-/// How one relation has been read.
+/// The read statistics of one relation.
 #[derive(Default)]
 pub struct Reads(Striped);
 
 impl Reads {
-    /// Counts for the relation and for this thread.
+    /// Adds to both the relation's counter and this thread's total.
     #[inline]
     pub fn note(&self, count: Count, amount: u64) {
         count.note(amount);
         self.add(count, amount);
     }
 
-    /// Counts the block that `pin` pins, if it does: as read if the pool has noted a read meanwhile.
+    /// Runs `pin` and, if it succeeds, counts the block: as a read if the pool recorded a read meanwhile, otherwise as
+    /// a hit.
     #[inline]
     pub fn pinning<T, E>(&self, pin: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         let before = Count::BlocksRead.so_far();
@@ -174,18 +176,18 @@ impl Reads {
         self.0.parts(count as usize).sum()
     }
 
-    /// Notes when a scan took place.
+    /// Records the time of a scan.
     #[inline]
     pub fn scanned_at(&self, time_us: i64) {
         self.0.own_part(LAST_SCAN).store(time_us.cast_unsigned(), Ordering::Relaxed);
     }
 
-    /// The latest such time.
+    /// Returns the time of the latest scan.
     pub fn last_scan_us(&self) -> Option<i64> {
         self.0.parts(LAST_SCAN).map(u64::cast_signed).max().filter(|time_us| *time_us != 0)
     }
 
-    /// Takes over the numbers of other storage.
+    /// Replaces these statistics with those of `other`.
     pub fn copy_from(&self, other: &Reads) {
         (0..BY_RELATION).for_each(|index| self.0.set(index, other.0.parts(index).sum()));
         self.0.set(LAST_SCAN, other.last_scan_us().unwrap_or(0).cast_unsigned());

@@ -1,4 +1,5 @@
-//! What the pool needs from a volume: pages as of a position, room in the log, and the log's end.
+//! The interface that the pool needs from a volume: reading pages as of an LSN, reserving log space, appending, and the
+//! VDL.
 
 use std::sync::Arc;
 
@@ -10,75 +11,78 @@ use redoubt_page::{Lsn, Page, PageId};
 /// the operations were applied to, and the operations.
 pub use redoubt_client::PendingRecord as PageChange;
 
-/// Permission to append up to so many records and bytes of operations, obtained before any latch.
+/// A reservation of log space for a number of records and bytes of operations. It is obtained before any latch is
+/// taken.
 #[derive(Debug)]
 pub struct Budget {
     /// Records that may be appended.
     pub records: u32,
     /// Encoded bytes of operations that may be appended.
     pub bytes: u32,
-    /// What the volume over storage nodes gave; a volume in memory gives nothing.
+    /// The reservation from a volume on storage nodes. `None` for an in-memory volume.
     pub(crate) reservation: Option<redoubt_client::Reservation>,
 }
 
-/// Where a mini-transaction has gone in the log.
+/// The LSN range of an appended mini-transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Its first record.
+    /// The LSN of its first record.
     pub first: Lsn,
-    /// Its last record, which is its consistency point.
+    /// The LSN of its last record, which is its consistency point.
     pub cpl: Lsn,
 }
 
-/// Waits for pages that were asked for, and returns them in order.
+/// A closure that waits for requested pages and returns them in request order.
 pub type PendingPages = Box<dyn FnOnce() -> Vec<PgResult<Page>> + Send>;
 
-/// A volume as the pool sees it. `redoubt_client::Volume` is one; [`crate::MemVolume`] is another.
+/// The volume interface used by the pool. It is implemented by `redoubt_client::Volume` and [`crate::MemVolume`].
 pub trait PageVolume: Send + Sync + 'static {
-    /// The page as of `at`, a durable position established by this instance. May block; announces it itself
-    /// ([`crate::blocking`]) when it is for long.
+    /// Reads the page as of `at`, a durable LSN established by this instance. May block, and calls [`crate::blocking`]
+    /// itself before a long wait.
     ///
     /// # Errors
-    /// When this instance is fenced, or no segment can answer, or the page is damaged everywhere.
+    /// Fails if this instance is fenced, no segment can serve the read, or all copies of the page are damaged.
     fn read_page(&self, id: PageId, at: Lsn) -> PgResult<Page>;
 
-    /// Asks for several pages, each as [`PageVolume::read_page`] gives it. Never blocks.
+    /// Starts reading several pages, each as by [`PageVolume::read_page`]. Never blocks.
     fn start_read(self: Arc<Self>, ids: &[PageId], at: Lsn) -> PendingPages {
         let ids = ids.to_vec();
         Box::new(move || ids.iter().map(|id| self.read_page(*id, at)).collect())
     }
 
-    /// Several pages that may have only what the filter leaves of them. One that cannot be read is missing. May block.
+    /// Reads several pages, which may contain only the rows that pass the filter. A page that cannot be read is
+    /// omitted. May block.
     fn read_filtered(&self, ids: &[PageId], at: Lsn, _filtering: &Filtering) -> Vec<Page> {
         ids.iter().flat_map(|id| self.read_page(*id, at)).collect()
     }
 
-    /// Waits until the log may take so much more. Called without any latch held; may block.
+    /// Reserves log space, waiting until it is available. No latch may be held.
     ///
     /// # Errors
-    /// When this instance is fenced, or the volume cannot be written.
+    /// Fails if this instance is fenced, or the volume cannot be written.
     fn reserve(&self, records: u32, bytes: u32) -> PgResult<Budget>;
 
-    /// As [`PageVolume::reserve`], but nothing instead of waiting.
+    /// Like [`PageVolume::reserve`], but returns `None` instead of waiting.
     ///
     /// # Errors
-    /// As [`PageVolume::reserve`].
+    /// See [`PageVolume::reserve`].
     fn try_reserve(&self, records: u32, bytes: u32) -> PgResult<Option<Budget>> {
         self.reserve(records, bytes).map(Some)
     }
 
-    /// Asks the throttle to admit this thread's session. Returns nothing if the session may go on at once.
+    /// Requests admission from the throttle for this thread's session. Returns `None` if the session may continue
+    /// immediately.
     fn request_admission(&self) -> Option<ThrottleWait<'_>> {
         None
     }
 
-    /// What the throttle reports; nothing on an instance that does not write.
+    /// Returns the throttle's status, or `None` on an instance that does not write.
     fn throttle_status(&self) -> Option<ThrottleStatus> {
         None
     }
 
-    /// Appends one mini-transaction. Calls `stamp(i, lsn)` for each record in order, before the log's durable end
-    /// can pass any of them. Called with the pages latched: waits for nothing and cannot fail.
+    /// Appends one mini-transaction. Calls `stamp(i, lsn)` for each record in order, before the VDL can pass any of
+    /// them. It is called with the pages latched, so it never waits and cannot fail.
     fn append(
         &self,
         budget: Budget,
@@ -86,16 +90,16 @@ pub trait PageVolume: Send + Sync + 'static {
         stamp: &mut dyn FnMut(usize, Lsn),
     ) -> Appended;
 
-    /// The durable end of the log: the highest consistency point that no crash can lose. One atomic load.
+    /// Returns the VDL: the highest consistency point that no crash can lose. This is a single atomic load.
     fn vdl(&self) -> Lsn;
 
-    /// Waits until the durable end has reached `lsn`. May block.
+    /// Waits until the VDL has reached `lsn`. May block.
     ///
     /// # Errors
-    /// When this instance is fenced; that never means that `lsn` was not made durable.
+    /// Fails if this instance is fenced. That does not imply that `lsn` is not durable.
     fn wait_durable_blocking(&self, lsn: Lsn) -> PgResult<()>;
 
-    /// Promises that no page will be read at a position below `lsn` any more.
+    /// Sets the read floor: the caller will no longer read any page at an LSN below `lsn`.
     fn set_read_floor(&self, lsn: Lsn);
 
     /// Makes sure that the volume has pages up to and including `up_to`. May block.

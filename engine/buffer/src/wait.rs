@@ -1,38 +1,38 @@
-//! Wait events. Those for locks are not here: the lock manager knows who waits.
+//! Wait events, except those for locks, whose waiters the lock manager tracks itself.
 
 use crate::WaitTotals;
 use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// What a session can wait for.
+/// An event that a session can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// A write quorum, for a commit.
+    /// Waiting for a commit to reach a write quorum.
     QuorumCommit,
-    /// A page from a storage node.
+    /// Waiting for a page from a storage node.
     PageFetch,
-    /// A page from the file cache.
+    /// Waiting for a page from the file cache.
     DataFileRead,
-    /// A page that somebody else fetches.
+    /// Waiting for a page that another session is fetching.
     BufferIo,
-    /// Room in the log.
+    /// Waiting for free log space.
     WalWrite,
     /// Reading a temporary file.
     BufFileRead,
-    /// Writing one.
+    /// Writing a temporary file.
     BufFileWrite,
-    /// Another instance of the cluster.
+    /// Waiting for another instance of the cluster.
     SyncRep,
-    /// Its turn to begin a transaction, while many wait for locks.
+    /// Waiting for admission to begin a transaction, while many sessions are waiting for locks.
     Admission,
-    /// `pg_sleep`.
+    /// Sleeping in `pg_sleep`.
     PgSleep,
-    /// Bytes from the client.
+    /// Waiting for data from the client.
     ClientRead,
-    /// The client, to take its answers.
+    /// Waiting for the client to read its responses.
     ClientWrite,
-    /// The throttle, after a session has written much.
+    /// Waiting for the throttle, after the session has written a lot.
     WriteThrottle,
 }
 
@@ -41,7 +41,7 @@ thread_local! {
 }
 
 impl Wait {
-    /// Every event, with what is waited for.
+    /// All events, each with a description of what it waits for.
     pub const ALL: [(Wait, &'static str); 13] = [
         (Wait::QuorumCommit, "a write quorum to have a commit"),
         (Wait::PageFetch, "a page from a storage node"),
@@ -58,7 +58,7 @@ impl Wait {
         (Wait::WriteThrottle, "its turn to write more, while the log is behind"),
     ];
 
-    /// `wait_event_type` and `wait_event`.
+    /// Returns the event's `wait_event_type` and `wait_event`.
     pub fn names(self) -> (&'static str, &'static str) {
         match self {
             Wait::QuorumCommit => ("IO", "QuorumCommit"),
@@ -77,7 +77,8 @@ impl Wait {
         }
     }
 
-    /// The process's totals. Events that short statements pass through are not timed.
+    /// Returns the process-wide totals for this event. Returns `None` for events that occur in short statements, which
+    /// are not timed.
     pub fn totals(self) -> Option<&'static WaitTotals> {
         static TOTALS: [WaitTotals; Wait::ALL.len()] = [const { WaitTotals::new() }; Wait::ALL.len()];
         let is_timed =
@@ -85,7 +86,7 @@ impl Wait {
         is_timed.then(|| &TOTALS[self as usize])
     }
 
-    /// Shows this event for the session that the thread works for, if any, while `wait` runs.
+    /// Reports this event for the thread's current session, if any, while `wait` runs.
     pub fn during<R>(self, wait: impl FnOnce() -> R) -> R {
         let sign = CURRENT.with_borrow(Clone::clone);
         let _shown = sign.as_ref().map(|sign| sign.show(self));
@@ -101,31 +102,31 @@ impl Wait {
         result
     }
 
-    /// The same around [`blocking`](crate::blocking).
+    /// Like [`WaitEvent::during`], but also notifies the runtime through [`blocking`](crate::blocking).
     pub fn blocking<R>(self, wait: impl FnOnce() -> R) -> R {
         self.during(|| crate::blocking(wait))
     }
 }
 
-/// Where one session shows what it waits for.
+/// The shared slot in which one session publishes its current wait event.
 #[derive(Clone, Default)]
 pub struct WaitSign(Arc<Mutex<Option<Wait>>>);
 
 struct Shown<'a>(&'a WaitSign, Option<Wait>);
 
 impl WaitSign {
-    /// What it shows now.
+    /// Returns the current wait event.
     pub fn get(&self) -> Option<Wait> {
         *self.0.lock()
     }
 
-    /// Shows an event until the result is dropped.
+    /// Publishes an event until the returned guard is dropped.
     #[must_use]
     pub fn show(&self, wait: Wait) -> impl Sized {
         Shown(self, self.0.lock().replace(wait))
     }
 
-    /// The waits of this thread are shown here while `run` runs.
+    /// Publishes this thread's wait events in this slot while `run` runs.
     pub fn attend<T>(&self, run: impl FnOnce() -> T) -> T {
         let outer = CURRENT.replace(Some(self.clone()));
         let result = run();

@@ -1,7 +1,7 @@
-//! How many mini-transactions an embedded cluster makes durable, and how long each takes.
+//! Measures the commit throughput and latency of mini-transactions in an embedded cluster.
 //!
-//! `cargo run --release -p redoubt-embedded --example commit_rate -- [directory] [seconds] [method] [committers...]`, where
-//! the method is that of `redoubt.io_method`: auto, glommio or portable
+//! `cargo run --release -p redoubt-embedded --example commit_rate -- [directory] [seconds] [method] [committers...]`,
+//! where the method is a value of `redoubt.io_method`: auto, glommio or portable
 
 use std::path::PathBuf;
 use std::sync::Barrier;
@@ -13,7 +13,7 @@ use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::IoMethod;
 use redoubt_page::{Lsn, Op, OpsBuf, PageId, PageKind};
 
-/// Pages a committer changes in turn; three records each time, as a small transaction does.
+/// The number of pages that each committer cycles through. Each commit has three records, like a small transaction.
 const PAGES_EACH: u64 = 300;
 const ITEM_BYTES: usize = 120;
 
@@ -80,12 +80,12 @@ fn commit_until_over(volume: &Volume, number: u64, all_read: &Barrier, is_over: 
     let first = number * PAGES_EACH;
     volume.reserve_pages(PageId::new(first + PAGES_EACH)).expect("the volume grows");
     let mut lsns = vec![Lsn::ZERO; PAGES_EACH as usize];
-    // Pages of an earlier round are begun anew: their versions are read once.
+    // Pages from an earlier round are reinitialised, so their current LSNs must be read once.
     for (at, lsn) in lsns.iter_mut().enumerate() {
         let page = volume.read_page(PageId::new(first + at as u64), volume.vdl()).expect("readable");
         *lsn = page.lsn();
     }
-    // From here on nobody reads, and the read floor rises.
+    // No pages are read after this point, so the read floor can advance.
     all_read.wait();
     let (item, mut taken_us, mut turn) = ([7_u8; ITEM_BYTES], Vec::new(), 0_usize);
     while !is_over.load(Ordering::Relaxed) {

@@ -1,4 +1,4 @@
-//! The clock of shards, in an embedded cluster and in a node process.
+//! The clock thread that drives the shards, in an embedded cluster and in a node process.
 
 use std::cell::LazyCell;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::{fs, io, thread};
 use redoubt_node::ShardHandle;
 use rustix::time::{ClockId, clock_gettime};
 
-/// Starts a thread that ticks the shards when they ask for it, until the sender is dropped.
+/// Starts a thread that ticks the shards at the deadlines they request, until the returned sender is dropped.
 pub(crate) fn start_clock(
     shards: Vec<ShardHandle>,
     statistics: Vec<PathBuf>,
@@ -30,27 +30,27 @@ pub(crate) fn start_clock(
     Ok(keep)
 }
 
-/// Where the kernel tells how long the calling thread has run.
+/// Returns the path of the calling thread's `schedstat` file, which has its CPU time.
 pub(crate) fn own_statistics() -> PathBuf {
-    // Elsewhere than under Linux there is no such file, and nothing is found in it.
+    // This file exists only on Linux. Elsewhere the path is empty, and reading it yields nothing.
     fs::read_link("/proc/thread-self")
         .map(|own| Path::new("/proc").join(own).join("schedstat"))
         .unwrap_or_default()
 }
 
-/// The processor time that all threads of this process have taken, but for those that these statistics are of.
+/// Returns the CPU time of this process, minus that of the threads whose `schedstat` files are given.
 ///
-/// Where the kernel does not account for threads those count as well: a shard that makes images then takes itself
-/// for company, and pauses now and then.
+/// If the kernel has no per-thread statistics, those threads are included. A shard that builds page images then
+/// mistakes its own work for competing load, and pauses occasionally.
 fn company_time(statistics: &[PathBuf]) -> Duration {
     let taken_ns = |thread: &PathBuf| fs::read_to_string(thread).ok()?.split(' ').next()?.parse::<u64>().ok();
     let own_ns = statistics.iter().filter_map(taken_ns).sum();
     processor_time(ClockId::ProcessCPUTime).saturating_sub(Duration::from_nanos(own_ns))
 }
 
-/// What a clock of processor time shows.
+/// Reads a CPU-time clock.
 fn processor_time(clock: ClockId) -> Duration {
-    // Such clocks begin at zero, so that there is always an answer.
+    // CPU-time clocks start at zero, so the conversion cannot fail.
     clock_gettime(clock).try_into().unwrap_or_default()
 }
 
@@ -58,7 +58,7 @@ fn processor_time(clock: ClockId) -> Duration {
 mod tests {
     use super::*;
 
-    /// Computes until this thread has taken so much more processor time.
+    /// Busy-loops until this thread has used `time` more CPU time.
     fn work(time: Duration) {
         let until = processor_time(ClockId::ThreadCPUTime) + time;
         while processor_time(ClockId::ThreadCPUTime) < until {}
@@ -71,7 +71,7 @@ mod tests {
         thread::spawn(move || work(much)).join().expect("it only computes");
         assert!(company_time(&[own_statistics()]) - before >= most, "another thread's time counts");
         work(much);
-        // Whatever else this process does counts on both sides.
+        // Any other work in this process counts in both terms of the difference.
         let counted = company_time(&[own_statistics()]);
         assert!(processor_time(ClockId::ProcessCPUTime) - counted >= most, "its own does not");
     }

@@ -15,7 +15,7 @@ use crate::options::{EmbeddedOptions, OnFailure};
 use crate::shards::{ShardPlan, Shards, random};
 use crate::wiring::{VolumeOutbound, connect};
 
-/// Why a cluster could not be made or opened.
+/// An error from creating or opening a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
     /// The directory is in use, or cannot be locked.
@@ -27,10 +27,10 @@ pub enum ClusterError {
     /// The storage nodes could not be started.
     #[error("storage nodes: {0}")]
     Nodes(#[from] ShardError),
-    /// The volume could not be made or opened.
+    /// The volume could not be created or opened.
     #[error(transparent)]
     Volume(#[from] OpenError),
-    /// The options contradict themselves or each other.
+    /// The options are invalid or inconsistent.
     #[error("{0}")]
     Options(&'static str),
 }
@@ -38,10 +38,10 @@ pub enum ClusterError {
 /// A cluster in one process.
 pub struct EmbeddedCluster;
 
-/// Keeps a cluster running. The nodes stop, after what was asked of them before, when it is dropped.
+/// Keeps a cluster running. When it is dropped, the nodes finish their pending requests and stop.
 pub struct ClusterHandle {
     shards: Shards,
-    /// Given up last: another process may open the directory from then on.
+    /// The directory lock. It is released last, because another process may then open the directory.
     _lock: Option<DirectoryLock>,
 }
 
@@ -52,10 +52,10 @@ impl EmbeddedCluster {
             .map(move |node| (NodeId::new(node as u16), Zone::new((node % copies.zones()) as u8)))
     }
 
-    /// Makes a cluster with an empty volume in a directory, which is created when it is missing.
+    /// Creates a cluster with an empty volume in a directory, which is created if it is missing.
     ///
     /// # Errors
-    /// When the directory is in use or holds a cluster already, or when it cannot be written.
+    /// Fails if the directory is in use, already holds a cluster, or cannot be written.
     pub fn create(
         directory: &Path,
         options: EmbeddedOptions,
@@ -69,10 +69,10 @@ impl EmbeddedCluster {
         Ok((volume, handle))
     }
 
-    /// Opens the cluster in a directory: takes the directory's lock and the next volume epoch, and recovers.
+    /// Opens the cluster in a directory: locks the directory, acquires the next volume epoch, and runs recovery.
     ///
     /// # Errors
-    /// When the directory is in use, holds no cluster, or one that cannot be recovered.
+    /// Fails if the directory is in use, holds no cluster, or holds one that cannot be recovered.
     pub fn open(directory: &Path, options: EmbeddedOptions) -> Result<(Volume, ClusterHandle), ClusterError> {
         options.check()?;
         let lock = DirectoryLock::acquire(directory)?;
@@ -82,10 +82,10 @@ impl EmbeddedCluster {
         Ok((volume, handle))
     }
 
-    /// As `create`, on any storage. Nothing here keeps others from using the same storage.
+    /// Like `create`, but on any storage. It does not lock the storage against other users.
     ///
     /// # Errors
-    /// As `create`.
+    /// See `create`.
     pub fn create_on<S>(storage: S, options: EmbeddedOptions) -> Result<(Volume, ClusterHandle), ClusterError>
     where
         S: Storage + Clone + Send + 'static,
@@ -107,10 +107,10 @@ impl EmbeddedCluster {
         Ok((volume, handle))
     }
 
-    /// As `open`, on any storage. Nothing here keeps others from using the same storage.
+    /// Like `open`, but on any storage. It does not lock the storage against other users.
     ///
     /// # Errors
-    /// As `open`.
+    /// See `open`.
     pub fn open_on<S>(storage: S, options: EmbeddedOptions) -> Result<(Volume, ClusterHandle), ClusterError>
     where
         S: Storage + Clone + Send + 'static,
@@ -149,20 +149,20 @@ impl ClusterHandle {
         Ok(Self { shards: Shards::start(storage, &plan, outbound, on_end)?, _lock: None })
     }
 
-    /// What the nodes have done so far.
+    /// Returns the nodes' cumulative counters.
     pub fn counters(&self) -> Counters {
         self.shards.counters()
     }
 
-    /// The ways into the nodes' shards.
+    /// Returns handles to the nodes' shards.
     pub fn shards(&self) -> Vec<ShardHandle> {
         self.shards.handles().to_vec()
     }
 
-    /// Stops the nodes after what was asked of them before.
+    /// Stops the nodes after they have finished their pending requests.
     ///
     /// # Errors
-    /// Why they had stopped already, if they had.
+    /// If the nodes had already stopped, returns the error that stopped them.
     pub fn shutdown(self) -> Result<(), ShardError> {
         self.shards.stop()
     }
@@ -177,7 +177,7 @@ fn open_storage(directory: &Path, options: &EmbeddedOptions) -> io::Result<DiskS
     DiskStorage::open(directory, options.device, PortableOptions::for_shards(options.shards))
 }
 
-/// The shard cannot go on: what is durable is known only from media now.
+/// Handles a fatal shard error. After one, only rereading the disk can tell what is durable.
 fn fail(error: &ShardError, on_failure: OnFailure, receiver: &Receiver) {
     match on_failure {
         OnFailure::FailVolume => receiver.fail(error.to_string()),

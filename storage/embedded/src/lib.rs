@@ -1,7 +1,8 @@
-//! A whole cluster in one process: six storage nodes that share each shard's thread and log, and the volume on them.
+//! A whole cluster in one process: the storage nodes (six by default), which share each shard's thread and log, and the
+//! volume on top of them.
 //!
-//! This is where client and node, which know nothing of each other, are put together. Six copies on one
-//! device protect against rot, not against the loss of the device.
+//! This crate connects the client and node crates, which do not depend on each other. Six copies on one device protect
+//! against data corruption, but not against loss of the device.
 
 mod clock;
 mod cluster;

@@ -4,15 +4,15 @@ use parking_lot::Mutex;
 use redoubt_client::{MetadataError, MetadataStore, Revised};
 use redoubt_io::{Storage, block_on};
 
-/// One control file per key, which holds the revision and the value. Control files are replaced whole, and
-/// on a full disk from reserved space. The directory's lock keeps other processes out, so that a lock in
-/// this one makes a change a compare-and-set.
+/// A metadata store with one control file per key, holding the revision and the value. Control files are replaced
+/// atomically, using reserved space if the disk is full. The directory lock excludes other processes, so an in-process
+/// mutex is enough to implement compare-and-set.
 pub struct ControlFileMetadata<S> {
     storage: Mutex<S>,
 }
 
 impl<S: Storage> ControlFileMetadata<S> {
-    /// A store in the control files of this storage whose names begin with `metadata/`.
+    /// Creates a store that uses the control files under `metadata/` in this storage.
     pub fn new(storage: S) -> Self {
         Self { storage: Mutex::new(storage) }
     }

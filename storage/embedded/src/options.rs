@@ -1,4 +1,4 @@
-//! How an embedded cluster is made and run.
+//! Options for creating and running an embedded cluster.
 
 use redoubt_client::WriterOptions;
 use redoubt_io::{Device, IO_ALIGNMENT};
@@ -9,48 +9,48 @@ use redoubt_protocol::{Copies, LSN_ALLOCATION_LIMIT, MIN_UNACKED_BYTES, VolumeGe
 
 use crate::cluster::ClusterError;
 
-/// What to do when the shard cannot go on, a flush having failed, say.
+/// The action taken on a fatal shard error, such as a failed flush.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnFailure {
-    /// Say so in one line and stop the process: what is durable is known only from media.
+    /// Print one line and exit the process, because only rereading the disk can tell what is durable.
     StopProcess,
-    /// Tell everyone who waits for the volume, and leave the rest to the caller.
+    /// Return an error to everything that waits on the volume, and let the caller decide how to proceed.
     FailVolume,
 }
 
-/// How an embedded cluster is made and run.
+/// Options for creating and running an embedded cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct EmbeddedOptions {
-    /// Pages in each segment; fixed when the cluster is made.
+    /// The number of pages per segment. Fixed when the cluster is created.
     pub segment_pages: u64,
-    /// How many nodes there are; fixed when the cluster is made.
+    /// The number of nodes. Fixed when the cluster is created.
     pub copies: Copies,
-    /// How many LSNs may be above the allocation base; fixed when the cluster is made.
+    /// How many LSNs may be allocated above the allocation base. Fixed when the cluster is created.
     pub allocation_limit: u64,
-    /// A new volume's records are numbered above this.
+    /// A new volume's LSNs start above this value.
     pub base_lsn: Lsn,
-    /// The log and the caches of the nodes.
+    /// Options for the nodes' log and caches.
     pub shard: ShardOptions,
-    /// How many threads the nodes have, each with a shard of its own.
+    /// The number of node threads, each of which runs one shard.
     pub shards: usize,
-    /// Back-pressure.
+    /// The writer's back-pressure limits.
     pub writer: WriterOptions,
-    /// What carries the bytes; `redoubt_io::IoMethod` finds out what there is.
+    /// The I/O backend. `redoubt_io::IoMethod` detects which ones are available.
     pub device: Device,
-    /// What to do when the shard cannot go on.
+    /// The action taken on a fatal shard error.
     pub on_failure: OnFailure,
 }
 
-/// The least bytes a log may be limited to. Batches of the largest size, six copies each, for several groups at
-/// once, must fit several times: what is fetched together says nothing yet of its own durability, without
-/// which its space cannot be freed.
+/// The smallest allowed log size limit. The log must hold several rounds of maximum-size batches, with six copies each,
+/// for several groups at once. Batches fetched together do not yet report their own durability, and their space cannot
+/// be freed until a later batch does.
 pub const MIN_LOG_BYTES: u64 = 64 << 20;
 
 impl EmbeddedOptions {
     /// Checks that a cluster can work with these options.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// Describes the first invalid option.
     pub fn check(&self) -> Result<(), ClusterError> {
         let chunk_bytes = self.shard.chunk_bytes;
         let checks = [

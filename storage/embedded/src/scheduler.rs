@@ -1,4 +1,4 @@
-//! The operating system's side of a node's paced coalescing: the kernel's statistics, and a timer.
+//! Operating system support for pacing a node's coalescing: the kernel's scheduler statistics, and a timer.
 
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use futures_channel::oneshot;
 use futures_util::future::{BoxFuture, FutureExt};
 use redoubt_node::Scheduler;
 
-/// Its thread ends when it is dropped.
+/// A scheduler that uses the system clock and a timer thread. The thread ends when this is dropped.
 pub(crate) struct SystemScheduler {
     started: Instant,
     timers: mpsc::Sender<(Instant, oneshot::Sender<()>)>,
@@ -18,7 +18,7 @@ impl SystemScheduler {
     pub(crate) fn start() -> io::Result<Self> {
         let (timers, requested) = mpsc::channel::<(Instant, oneshot::Sender<()>)>();
         thread::Builder::new().name("redoubt-pacing".into()).spawn(move || {
-            // All pauses are short and of similar length, so the order of arrival is good enough.
+            // All pauses are short and of similar length, so serving them in arrival order is good enough.
             for (deadline, done) in requested {
                 while let Some(left) = deadline.checked_duration_since(Instant::now()) {
                     thread::park_timeout(left);
@@ -35,7 +35,7 @@ impl Scheduler for SystemScheduler {
         self.started.elapsed()
     }
 
-    /// Zero where the kernel keeps no such statistics. Coalescing never pauses then.
+    /// Returns zero if the kernel keeps no such statistics, in which case coalescing never pauses.
     fn run_queue_time(&self) -> Duration {
         let statistics = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
         Duration::from_nanos(statistics.split(' ').nth(1).and_then(|field| field.parse().ok()).unwrap_or(0))

@@ -1,7 +1,9 @@
-//! The shards of a storage, each with its own log and page stores, on executor threads that share only work on pages.
+//! Runs the shards of a storage on executor threads. Each shard has its own log and page stores, and the threads share
+//! only page work.
 //!
-//! The first shard's files lie in the storage itself, the others' in `shard-1/` and so on. A start with more executors
-//! than there are shards adds shards. After one with fewer, an executor runs several, and new groups go to the first.
+//! The first shard's files are in the storage's root, and the others' in `shard-1/` and so on. Starting with more
+//! executors than shards adds shards. With fewer executors, an executor runs several shards, and new groups go to its
+//! first one.
 
 use std::io;
 use std::path::PathBuf;
@@ -24,26 +26,26 @@ use crate::clock::{own_statistics, start_clock};
 use crate::scheduler::SystemScheduler;
 use crate::wiring::WRITER;
 
-/// Nodes of one shard keep no more copies of a page image than this: one for each zone.
+/// The maximum number of copies of a page image that the nodes of one shard keep: one per zone.
 const MAX_STORES: usize = 3;
 
-/// What is to run.
+/// The configuration of the shards to run.
 #[derive(Clone, Debug)]
 pub struct ShardPlan {
-    /// The nodes that every shard has a part of.
+    /// The nodes. Every shard holds a part of each node.
     pub nodes: Vec<NodeId>,
-    /// Threads, from one to [`MAX_SHARDS`].
+    /// The number of executor threads, from one to [`MAX_SHARDS`].
     pub executors: usize,
-    /// Whether each is bound to a core.
+    /// Whether each executor thread is pinned to a core.
     pub is_pinned: bool,
-    /// Each shard's log and caches.
+    /// Options for each shard's log and caches.
     pub options: ShardOptions,
 }
 
-/// Opens a shard's way out, on the shard's thread.
+/// A closure that opens a shard's outbound channel. It is called on the shard's thread.
 pub type Connect = Box<dyn FnOnce() -> io::Result<Box<dyn Outbound>> + Send>;
 
-/// Keeps shards running. They stop, after what was asked of them before, when this is dropped.
+/// Keeps shards running. When this is dropped, they finish their pending requests and stop.
 pub struct Shards {
     handles: Vec<ShardHandle>,
     threads: Vec<JoinHandle<Result<(), ShardError>>>,
@@ -53,10 +55,10 @@ pub struct Shards {
     helpers: Vec<oneshot::Sender<()>>,
 }
 
-/// The storages of the shards that there are, and of more if these are fewer than `at_least`.
+/// Returns the storage of each existing shard, and of further shards if there are fewer than `at_least`.
 ///
 /// # Errors
-/// When the storage cannot be listed.
+/// Fails if the storage cannot be listed.
 pub fn shard_storages<S: Storage + Clone>(storage: &S, at_least: usize) -> io::Result<Vec<Within<S>>> {
     let number = |name: &String| name.strip_prefix("shard-")?.split_once('/')?.0.parse::<usize>().ok();
     let last =
@@ -67,11 +69,12 @@ pub fn shard_storages<S: Storage + Clone>(storage: &S, at_least: usize) -> io::R
 }
 
 impl Shards {
-    /// Opens the shards that are there, makes those that are missing, and runs them. `connect` is called for each in
-    /// turn; what it gives is called on the shard's thread. When an executor has ended, `on_end` is told how.
+    /// Opens the existing shards, creates the missing ones, and runs them. `connect` is called for each shard in order,
+    /// and the closure that it returns is called on the shard's thread. When an executor ends, `on_end` is called with
+    /// its result.
     ///
     /// # Errors
-    /// When one cannot be made, opened or connected.
+    /// Fails if a shard cannot be created, opened or connected.
     pub fn start<S, C>(
         storage: &S,
         plan: &ShardPlan,
@@ -88,7 +91,7 @@ impl Shards {
         let work = PageWork::for_threads(plan.executors + helpers);
         shards.helpers =
             work[plan.executors..].iter().cloned().map(start_helper).collect::<Result<_, _>>()?;
-        // A log that holds the copies of several nodes fills too fast for coalescing to be put off.
+        // A log that holds the copies of several nodes fills too fast to defer coalescing.
         let scheduler = (plan.nodes.len() == 1).then(SystemScheduler::start).transpose()?.map(Arc::new);
         for (number, storage) in shard_storages(storage, plan.executors)?.into_iter().enumerate() {
             let mut handle = ShardHandle::sharing(work[number % plan.executors].clone()).with_clock();
@@ -141,17 +144,17 @@ impl Shards {
         Self::start(storage, plan, connect, on_end)
     }
 
-    /// The ways into the shards.
+    /// Returns the shards' handles.
     pub fn handles(&self) -> &[ShardHandle] {
         &self.handles
     }
 
-    /// What they have done together.
+    /// Returns the sum of all shards' counters.
     pub fn counters(&self) -> Counters {
         self.handles.iter().map(ShardHandle::counters).sum()
     }
 
-    /// Which shard holds which group, or will.
+    /// Returns the assignment of protection groups, existing and future, to shards.
     pub fn placement(&self) -> Placement {
         let held = |(number, shard): (usize, &ShardHandle)| {
             shard.statuses().into_iter().map(move |status| (number, status.from))
@@ -159,10 +162,10 @@ impl Shards {
         Placement::new(self.threads.len(), self.handles.iter().enumerate().flat_map(held))
     }
 
-    /// Stops the shards after what was asked of them before.
+    /// Stops the shards after they have finished their pending requests.
     ///
     /// # Errors
-    /// Why one had stopped already, if one had.
+    /// If a shard had already stopped, returns the error that stopped it.
     pub fn stop(mut self) -> Result<(), ShardError> {
         self.end()
     }
@@ -171,7 +174,7 @@ impl Shards {
         self.clock = None;
         self.handles.iter().for_each(ShardHandle::close);
         let ended: Vec<_> = self.threads.drain(..).map(JoinHandle::join).collect();
-        // An embedded writer holds the handles, and they hold the writer.
+        // Break a reference cycle: an embedded writer holds the handles, and they hold the writer.
         self.handles.iter().for_each(|handle| handle.forget(WRITER));
         ended.into_iter().try_for_each(|ended| ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
@@ -187,14 +190,15 @@ impl Drop for Shards {
     }
 }
 
-/// A shard on its way to its thread.
+/// The parts needed to open a shard on its executor thread.
 struct Unopened<S, C> {
     storage: S,
     handle: ShardHandle,
     connect: C,
 }
 
-/// An executor's life. Whoever started it hears why its shards cannot be opened, or where its statistics are.
+/// The main function of an executor thread. It sends on `started` either the error from opening its shards, or the path
+/// of its `schedstat` file.
 async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
     shards: Vec<Unopened<S, C>>,
     plan: ShardPlan,
@@ -221,7 +225,8 @@ async fn run<S: Storage, C: FnOnce() -> io::Result<Box<dyn Outbound>>>(
     }
 }
 
-/// A single shard for several nodes gets a second thread for its work on pages, so that a load can use an idle core.
+/// Returns the number of extra threads for page work. A single shard that serves several nodes gets one, so that a bulk
+/// load can use an idle core.
 fn helper_threads(plan: &ShardPlan) -> usize {
     let has_spare_core = thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
     usize::from(plan.executors == 1 && plan.nodes.len() > 1 && has_spare_core)
@@ -257,10 +262,10 @@ fn new_identity(plan: &ShardPlan) -> io::Result<ShardIdentity> {
     })
 }
 
-/// Random bytes from the system.
+/// Returns random bytes from the operating system.
 ///
 /// # Errors
-/// When it has none.
+/// Fails if the system cannot supply them.
 pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;

@@ -1,4 +1,4 @@
-//! A metadata store that several processes of one machine use: control files, and a lock around each change.
+//! A metadata store shared by several processes on one machine. It uses control files, with a lock around each change.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,22 +11,22 @@ use crate::metadata::ControlFileMetadata;
 
 const LOCK_NAME: &str = ".changing";
 
-/// Control files in a directory. Changes are made under an exclusive lock, which goes with the
-/// process that holds it, however that ends; so a change is a compare-and-set among all processes.
-/// Reading takes no lock: a file is replaced whole.
+/// A metadata store of control files in a directory. Changes are made under an exclusive lock, which is released when
+/// its process exits for any reason, so compare-and-set is atomic across processes. Reads take no lock, because files
+/// are replaced atomically.
 pub struct SharedFileMetadata {
     files: ControlFileMetadata<PortableStorage>,
     directory: PathBuf,
 }
 
 impl SharedFileMetadata {
-    /// The store in a directory, which is made when it is missing.
+    /// Opens the store in a directory, which is created if it is missing.
     ///
     /// # Errors
-    /// When the directory cannot be used.
+    /// Fails if the directory cannot be used.
     pub fn open(directory: &Path) -> io::Result<Self> {
         std::fs::create_dir_all(directory)?;
-        // Whoever opens clears away unfinished files; nobody may be making one at that moment.
+        // Opening removes unfinished files, so no other process may be writing one at the same time.
         let _lock = DirectoryLock::wait_for_named(directory, LOCK_NAME)?;
         let options = PortableOptions { log_threads: 1, page_threads: 1, ..PortableOptions::default() };
         let storage = PortableStorage::open(directory, options)?;
@@ -60,7 +60,7 @@ mod tests {
                 .map(|own| {
                     let (start, directory) = (&start, directory.path());
                     scope.spawn(move || {
-                        // Each with a store of its own, as in processes of their own.
+                        // Each thread opens its own store, as separate processes would.
                         let store = SharedFileMetadata::open(directory).expect("opened");
                         let mut wins = 0;
                         start.wait();

@@ -1,4 +1,5 @@
-//! The transport within one process: a message is handed over, and a batch is fetched when it can be written.
+//! The in-process transport. Messages are passed directly to a shard, and a shard pulls record batches when it is ready
+//! to write them.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::shards::Shards;
 /// The one writer of an embedded cluster.
 pub(crate) const WRITER: Origin = Origin::new(1);
 
-/// Carries a writer's messages to the shards, each of which has a part of all nodes.
+/// Delivers a writer's messages to the shards, each of which holds a part of every node.
 pub(crate) struct ShardTransport {
     shards: Vec<ShardHandle>,
     placement: Placement,
@@ -37,7 +38,7 @@ impl Transport for ShardTransport {
     }
 }
 
-/// What has gathered in a volume, as a shard fetches it.
+/// The source from which a shard pulls the volume's queued batches.
 struct VolumeCargo {
     receiver: Receiver,
     shard: usize,
@@ -47,7 +48,7 @@ struct VolumeCargo {
 impl Cargo for VolumeCargo {
     fn load(&self, max_bytes: usize, messages: &mut Vec<Message>) -> bool {
         let wanted = |_, pg| self.placement.shard_of(pg) == self.shard;
-        // All copies go into one write, and the shard fetches when the one before is done.
+        // All copies go into one write, and the shard pulls the next batches when the previous write is done.
         let load = Load { wanted: &wanted, pace: Pace::All, max_bytes };
         self.receiver.load(load, &mut |_, message| messages.push(message))
     }
@@ -61,7 +62,7 @@ impl Cargo for VolumeCargo {
     }
 }
 
-/// The way back.
+/// Delivers the shards' responses to the volume.
 pub(crate) struct VolumeOutbound {
     pub(crate) receiver: Receiver,
 }
@@ -73,7 +74,7 @@ impl Outbound for VolumeOutbound {
     }
 }
 
-/// Joins a volume's receiver to the shards.
+/// Connects a volume's receiver to the shards.
 pub(crate) fn connect(shards: &Shards, receiver: &Receiver) -> Arc<ShardTransport> {
     let placement = shards.placement();
     for (shard, handle) in shards.handles().iter().enumerate() {

@@ -1,30 +1,30 @@
-//! How a client proves itself to etcd, and whom it trusts.
+//! Client credentials for etcd, and the certificate authorities that the client trusts.
 
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
-/// The options that `etcdctl` has under the same names. Files are PEM.
+/// Authentication and TLS options, named as in `etcdctl`. Files are in PEM format.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
-    /// The authorities that sign etcd's certificates.
+    /// The certificate authorities that sign etcd's certificates.
     pub cacert: Option<PathBuf>,
     /// This client's certificate chain.
     pub cert: Option<PathBuf>,
-    /// Its key.
+    /// This client's private key.
     pub key: Option<PathBuf>,
     /// `NAME:PASSWORD`.
     pub user: Option<String>,
 }
 
-/// Why no client could be set up.
+/// An error from setting up a metadata store client.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
     /// The URL is malformed.
     #[error("\"{0}\" is not of the form etcd[s]://HOST[:PORT],...[/NAME] or kubernetes://NAMESPACE/SECRET")]
     Url(String),
-    /// The options do not fit together.
+    /// The options are inconsistent.
     #[error("{0}")]
     Options(&'static str),
     /// A certificate or key cannot be read.
@@ -32,13 +32,13 @@ pub enum SetupError {
     File {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the file cannot be used.
         reason: String,
     },
 }
 
 impl Access {
-    /// Replaces each option for which a variable `REDOUBT_ETCD_*` is set. An empty one clears it.
+    /// Overrides each option whose `REDOUBT_ETCD_*` environment variable is set. An empty variable clears the option.
     pub fn with_environment(self) -> Self {
         let variable = |name: &str| std::env::var(format!("REDOUBT_ETCD_{name}")).ok();
         let path = |name, own| variable(name).map_or(own, |path| std::path::absolute(path).ok());
@@ -70,7 +70,7 @@ impl Access {
                 let chain = certificates(chain)?;
                 let key = read(path, |pem| {
                     let key = PrivateKey::from_pem(pem)?;
-                    // ureq panics at a key that does not belong to the certificate.
+                    // Check the key here, because ureq panics on a key that does not match the certificate.
                     let ders = chain.iter().map(|certificate| certificate.der().to_vec().into()).collect();
                     rustls::sign::CertifiedKey::from_der(ders, key.der().to_vec().try_into()?, &provider)?;
                     Ok(key)

@@ -1,4 +1,4 @@
-//! The HTTP client, which is made anew when its certificates are renewed in place.
+//! The HTTP client, which is rebuilt when its certificate files are replaced.
 
 use crate::access::{Access, SetupError};
 use crate::resolver::HostResolver;
@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use ureq::Agent;
 use ureq::unversioned::transport::DefaultConnector;
 
-/// How often the files are read. Their times would not tell: a renewal may keep them.
+/// How often the certificate files are reread. Their contents are compared because a renewal may preserve modification
+/// times.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type Contents = [Option<Vec<u8>>; 3];
@@ -20,7 +21,7 @@ pub(crate) struct RenewedAgent {
 
 struct State {
     agent: Agent,
-    /// What the agent was made of.
+    /// The file contents from which the agent was built.
     contents: Contents,
     checked_at: Instant,
 }
@@ -35,7 +36,8 @@ impl RenewedAgent {
         Ok(Self { access: access.clone(), is_secure, state: Mutex::new(state) })
     }
 
-    /// Files that do not fit together, as in the middle of a renewal, leave the agent as it is.
+    /// Returns the agent, rebuilding it if the files have changed. If the files are inconsistent, as in the middle of a
+    /// renewal, the old agent is kept.
     pub(crate) fn current(&self) -> Agent {
         let mut state = self.state.lock();
         if state.checked_at.elapsed() >= CHECK_INTERVAL {

@@ -1,4 +1,4 @@
-//! etcd, through the JSON gateway of its version 3 API.
+//! A metadata store in etcd, accessed through the JSON gateway of its version 3 API.
 
 use crate::access::{Access, SetupError};
 use crate::agent;
@@ -11,35 +11,37 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const DEFAULT_PORT: u16 = 2379;
-/// How long one server is waited for when another can be asked instead,
+/// The request timeout when there is another server to try.
 const PATIENCE: Duration = Duration::from_millis(600);
-/// and when it cannot.
+/// The request timeout when there is no other server to try.
 const LAST_PATIENCE: Duration = Duration::from_secs(5);
-/// How long one of several servers is waited for to commit a write.
+/// The timeout for a write on one of several servers.
 const WRITE_PATIENCE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Every compare-and-set also puts a random number here, by which it recognises itself when its answer was lost.
+/// The key to which every compare-and-set also writes a random number, its *receipt*. If the response is lost, the
+/// receipt shows whether the write was applied.
 const RECEIPT_KEY: &str = "receipt";
-/// How many later versions of a key are searched for that write.
+/// The maximum number of later versions of a key that are searched for a write whose response was lost.
 const MAX_LATER_VERSIONS: usize = 64;
-/// gRPC's codes for a token that has expired, or is older than a change of etcd's users.
+/// The gRPC status codes for a token that has expired, or that predates a change to etcd's users.
 const LOGIN_AGAIN: [u64; 3] = [2, 3, 16];
-/// etcd's reasons that waiting does not cure. Their codes are shared with passing ones.
+/// The etcd error messages for which retrying does not help. They are matched by text, because transient errors use the
+/// same codes.
 const DENIALS: [&str; 3] =
     ["etcdserver: authentication failed", "etcdserver: user name is empty", "etcdserver: permission denied"];
 
-/// The keys of one cluster.
+/// A client for one cluster's keys in etcd.
 pub struct Etcd {
     servers: Vec<String>,
     prefix: String,
-    /// Which server is asked first.
+    /// The index of the server that is tried first.
     turn: AtomicUsize,
     agent: agent::RenewedAgent,
     scheme: &'static str,
     /// `NAME:PASSWORD`.
     user: Mutex<Option<String>>,
     renewed_user: Box<dyn Fn() -> Option<String> + Send + Sync>,
-    /// Nothing before the first login. That gives no token while etcd asks for no passwords.
+    /// The current login, or `None` before the first one. A login has no token while etcd's authentication is disabled.
     login: Mutex<Option<Login>>,
 }
 
@@ -66,7 +68,7 @@ impl CallError {
     }
 }
 
-/// The gateway writes numbers of 64 bits as strings, and leaves out what is zero.
+/// Parses a 64-bit number. The gateway encodes these as strings, and omits fields that are zero.
 fn number(value: &Value) -> u64 {
     value.as_str().and_then(|digits| digits.parse().ok()).unwrap_or(0)
 }
@@ -82,10 +84,10 @@ fn revised(entry: &Value) -> Result<Revised, MetadataError> {
 }
 
 impl Etcd {
-    /// `etcd://HOST[:PORT],.../NAME`, or `etcds://` for TLS. Nothing is asked yet.
+    /// Creates a client for `etcd://HOST[:PORT],.../NAME`, or `etcds://` for TLS. It sends no request yet.
     ///
     /// # Errors
-    /// When that is not the URL's form, or `access` does not fit it.
+    /// Fails if the URL is malformed, or `access` is not suitable for it.
     pub fn new(url: &str, access: &Access) -> Result<Self, SetupError> {
         let wrong = || SetupError::Url(url.into());
         let (scheme, rest) = match url.split_once("://") {
@@ -113,7 +115,7 @@ impl Etcd {
         })
     }
 
-    /// When etcd refuses this client, it tries the `NAME:PASSWORD` that `renewed_user` gives then.
+    /// Sets a callback that supplies a new `NAME:PASSWORD` to try when etcd denies access.
     #[must_use]
     pub fn with_renewed_user(
         self,
@@ -122,10 +124,11 @@ impl Etcd {
         Self { renewed_user: Box::new(renewed_user), ..self }
     }
 
-    /// Asks for a write under a condition that never holds. etcd checks quorum, permission and quota, and stores nothing.
+    /// Checks that a write would succeed, by sending one with a condition that is never true. etcd checks quorum,
+    /// permissions and quota, and stores nothing.
     ///
     /// # Errors
-    /// When a real write would fail.
+    /// Fails if a real write would fail.
     pub fn probe(&self) -> Result<(), MetadataError> {
         let key = self.key(RECEIPT_KEY);
         let never = json!({ "key": key, "target": "MOD", "result": "LESS", "mod_revision": "0" });
@@ -133,12 +136,12 @@ impl Etcd {
             .map(drop)
     }
 
-    /// Each as `HOST:PORT`.
+    /// Returns the servers' addresses, each as `HOST:PORT`.
     pub fn servers(&self) -> &[String] {
         &self.servers
     }
 
-    /// Asks one server. After a failure the next call goes to another.
+    /// Sends a request to one server. After a failure, the next call goes to another server.
     fn call_once(&self, method: &str, request: &Value, patience: Duration) -> Result<Value, MetadataError> {
         let turn = self.turn.load(Ordering::Relaxed);
         let server = &self.servers[turn % self.servers.len()];
@@ -170,7 +173,7 @@ impl Etcd {
             return Ok(Login { token: None });
         };
         let request = json!({ "name": name, "password": password });
-        // Checking a password takes etcd long.
+        // etcd is slow to check a password.
         match self.post(server, "auth/authenticate", None, &request, patience.max(WRITE_PATIENCE)) {
             Err(CallError::Refused { reason, .. }) if reason.contains("authentication is not enabled") => {
                 Ok(Login { token: None })
@@ -205,7 +208,8 @@ impl Etcd {
         })
     }
 
-    /// For what may be done twice. Goes round until a majority has had time to choose a leader.
+    /// Sends an idempotent request. It retries the servers in rotation for long enough that a majority can elect a
+    /// leader.
     fn call(&self, method: &str, request: &Value) -> Result<Value, MetadataError> {
         let attempts = if self.servers.len() > 1 { 3 * self.servers.len() } else { 0 };
         let answer = (0..attempts).find_map(|_| self.call_once(method, request, PATIENCE).ok());
@@ -219,15 +223,16 @@ impl Etcd {
         BASE64_STANDARD.encode(format!("{}{key}", self.prefix))
     }
 
-    /// A key as of a revision of the store; zero is now.
+    /// Reads a key as of a store revision. Revision zero means the latest.
     fn read_at(&self, key: &str, revision: u64) -> Result<Option<Revised>, MetadataError> {
         let answer =
             self.call("kv/range", &json!({ "key": self.key(key), "revision": revision.to_string() }))?;
         answer["kvs"].get(0).map(revised).transpose()
     }
 
-    /// After a repeated write has met a conflict: whether the version that followed `expected` was its own first attempt.
-    /// The value cannot tell, because two processes may write the same one.
+    /// Called when a retried write gets a conflict. Returns the revision of the write's own earlier attempt if that was
+    /// applied, identified by its receipt. The value cannot identify it, because two processes may write the same
+    /// value.
     fn find_own_write(&self, key: &str, expected: u64, receipt: &[u8]) -> Result<u64, MetadataError> {
         let mut at = 0;
         for _ in 0..MAX_LATER_VERSIONS {
@@ -280,7 +285,7 @@ impl MetadataStore for Etcd {
                 Ok(answer) if answer["succeeded"] == true => {
                     return Ok(number(&answer["header"]["revision"]));
                 }
-                // After a new login, one call may have sent it twice.
+                // After a new login, a single call may have sent the write twice.
                 Ok(_) if failures == 0 && self.user.lock().is_none() => return Err(MetadataError::Conflict),
                 Ok(_) => return self.find_own_write(key, expected, receipt.as_bytes()),
                 Err(error)

@@ -1,6 +1,8 @@
-//! All keys of a cluster in one Secret, which is replaced under the condition of its `resourceVersion`.
+//! A metadata store that keeps all of a cluster's keys in one Kubernetes Secret. Updates replace the Secret,
+//! conditional on its `resourceVersion`.
 //!
-//! One object lets a Role name exactly what members may touch: `get` and `update` of this Secret. Somebody else creates it.
+//! With a single object, a Role can grant exactly the access that members need: `get` and `update` on this Secret. The
+//! store does not create the Secret.
 
 mod records;
 
@@ -18,28 +20,29 @@ use ureq::http::{Method, Request};
 
 const SCHEME: &str = "kubernetes://";
 const ACCOUNT_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// Within the Secret's `data`.
+/// The field of the Secret's `data` that holds the records.
 const FIELD: &str = "records";
-/// A kept connection may lead to a server that is gone, so a read is soon tried on a new one.
+/// The timeout of a read's first attempt. It is short because a pooled connection may lead to a server that no longer
+/// exists, and the retry uses a new connection.
 const FIRST_PATIENCE: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a write is repeated while other keys' writes come first, or answers are lost.
+/// How long a write is retried while it conflicts with writes to other keys, or while responses are lost.
 const WRITE_LIMIT: Duration = Duration::from_secs(10);
 const MAX_RETRY_PAUSE_MS: u64 = 200;
-/// How long a request is repeated while the API sheds load.
+/// How long a request is retried while the API server is rate limiting.
 const THROTTLE_LIMIT: Duration = Duration::from_secs(20);
 
-/// How the API is reached.
+/// The address and credentials for the Kubernetes API.
 #[derive(Clone, Debug)]
 pub struct ServiceAccount {
     /// `HOST:PORT`.
     pub server: String,
-    /// Holds `ca.crt` and `token`. The kubelet renews both in place.
+    /// The directory that holds `ca.crt` and `token`. The kubelet renews both in place.
     pub folder: PathBuf,
 }
 
 impl ServiceAccount {
-    /// What Kubernetes gives to every container.
+    /// Returns the service account that Kubernetes provides to every container.
     pub(crate) fn of_pod() -> Result<Self, SetupError> {
         let [Ok(host), Ok(port)] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var)
         else {
@@ -52,26 +55,26 @@ impl ServiceAccount {
     }
 }
 
-/// See the module.
+/// A metadata store kept in one Kubernetes Secret.
 pub struct Kubernetes {
     account: ServiceAccount,
-    /// Of the Secret.
+    /// The Secret's URL.
     address: String,
     agent: RenewedAgent,
-    /// The last text of [`FIELD`] and its meaning. Nearly every read finds it unchanged.
+    /// The last text read from [`RECORDS_FIELD`], and its decoded form. Almost every read finds it unchanged.
     decoded: Mutex<(String, Arc<Records>)>,
 }
 
 impl Kubernetes {
-    /// Whether a text is meant as the URL of such a store.
+    /// Whether `text` has the URL scheme of a Kubernetes store.
     pub fn is_url(text: &str) -> bool {
         text.starts_with(SCHEME)
     }
 
-    /// `kubernetes://NAMESPACE/SECRET`. Nothing is asked yet.
+    /// Creates a client for `kubernetes://NAMESPACE/SECRET`. It sends no request yet.
     ///
     /// # Errors
-    /// When that is not the URL's form, or the account has no certificate of the API's authority.
+    /// Fails if the URL is malformed, or the service account has no CA certificate for the API server.
     pub fn new(url: &str, account: &ServiceAccount) -> Result<Self, SetupError> {
         let is_name = |name: &str| {
             name.starts_with(char::is_alphanumeric)
@@ -91,10 +94,10 @@ impl Kubernetes {
         })
     }
 
-    /// A dry run of a write, which passes authorisation and admission and stores nothing.
+    /// Does a dry run of a write, which goes through authorisation and admission but stores nothing.
     ///
     /// # Errors
-    /// When a real write would fail.
+    /// Fails if a real write would fail.
     pub fn probe(&self) -> Result<(), MetadataError> {
         match self.call(Method::PUT, "?dryRun=All", &self.fetch()?.0.to_string(), PATIENCE) {
             Ok(_) | Err(MetadataError::Conflict) => Ok(()),
@@ -102,7 +105,7 @@ impl Kubernetes {
         }
     }
 
-    /// Identifies the last write, of any key, that a read has seen. Nothing is asked.
+    /// Identifies the last write, to any key, that a read has seen. It sends no request.
     pub fn last_write_seen(&self) -> Option<u64> {
         self.decoded.lock().1.last_receipt()
     }
@@ -111,7 +114,7 @@ impl Kubernetes {
         std::slice::from_ref(&self.account.server)
     }
 
-    /// Returns the Secret.
+    /// Sends a request for the Secret, and returns the Secret from the response.
     fn call(
         &self,
         method: Method,
@@ -146,7 +149,7 @@ impl Kubernetes {
         let (status, body) = loop {
             let (status, retry_after_s, body) =
                 exchange().map_err(|error| MetadataError::Failed(format!("{place}: {error}")))?;
-            // A request that is refused with 429 has had no effect.
+            // A request rejected with 429 has had no effect.
             let Some(left) = THROTTLE_LIMIT.checked_sub(begun.elapsed()).filter(|_| status == 429) else {
                 break (status, body);
             };
@@ -167,7 +170,8 @@ impl Kubernetes {
         }
     }
 
-    /// A request that names no `resourceVersion` gets the newest state, and not a cache's.
+    /// Reads and decodes the Secret. The request has no `resourceVersion`, so it gets the newest state rather than a
+    /// cached one.
     fn fetch(&self) -> Result<(Value, Arc<Records>), MetadataError> {
         let get = |patience| self.call(Method::GET, "", "", patience);
         let secret = get(FIRST_PATIENCE).or_else(|_| get(PATIENCE))?;
@@ -186,7 +190,7 @@ impl MetadataStore for Kubernetes {
         Ok(self.fetch()?.1.get(key).cloned())
     }
 
-    /// Any keys will do, in any order.
+    /// Unlike the trait's contract, this implementation accepts any keys in any order.
     fn read_range(&self, keys: &[String]) -> Result<Vec<Option<Revised>>, MetadataError> {
         let records = self.fetch()?.1;
         Ok(keys.iter().map(|key| records.get(key).cloned()).collect())
@@ -194,7 +198,7 @@ impl MetadataStore for Kubernetes {
 
     fn compare_and_set(&self, key: &str, expected: Option<u64>, value: &[u8]) -> Result<u64, MetadataError> {
         let receipt = getrandom::u64().map_err(|error| MetadataError::Failed(error.to_string()))?;
-        // The revision of the first attempt that may have been stored without an answer.
+        // `in_doubt` is the revision of the first attempt that got no response and may have been stored.
         let (begun, mut in_doubt, mut pause_ms) = (Instant::now(), None, 4);
         loop {
             let (mut secret, records) = self.fetch()?;
@@ -202,7 +206,7 @@ impl MetadataStore for Kubernetes {
                 return Ok(revision);
             }
             if records.get(key).map(|found| found.revision) != expected {
-                // The Secret has changed, so an attempt that is still on its way will be refused.
+                // The Secret has changed, so any attempt still in flight will be rejected.
                 return Err(match in_doubt.is_none_or(|revision| records.has_receipts_from(revision)) {
                     true => MetadataError::Conflict,
                     false => MetadataError::Failed(format!("it is not known whether {key} was written")),
@@ -222,7 +226,7 @@ impl MetadataStore for Kubernetes {
             if begun.elapsed() > WRITE_LIMIT {
                 return Err(MetadataError::Failed(failure));
             }
-            // The receipt is random, which keeps rivals from meeting again.
+            // The random receipt provides jitter, so that competing writers do not collide again.
             std::thread::park_timeout(Duration::from_millis((pause_ms + receipt % pause_ms) / 2));
             pause_ms = MAX_RETRY_PAUSE_MS.min(2 * pause_ms);
         }

@@ -1,4 +1,4 @@
-//! The metadata stores of a cluster on several machines: etcd, and Kubernetes' API.
+//! Metadata stores for a cluster on several machines: etcd and the Kubernetes API.
 //!
 //! Every call blocks. Reads are linearizable.
 
@@ -14,7 +14,7 @@ pub use kubernetes::{Kubernetes, ServiceAccount};
 
 use redoubt_client::{MetadataError, MetadataStore, Revised};
 
-/// The store that a URL names.
+/// A metadata store selected by URL.
 pub enum RemoteStore {
     /// `etcd://` or `etcds://`.
     Etcd(Etcd),
@@ -23,10 +23,11 @@ pub enum RemoteStore {
 }
 
 impl RemoteStore {
-    /// `access` is for etcd; Kubernetes is reached as the pod's service account. Nothing is asked yet.
+    /// Creates a client without sending any request. `access` applies to etcd only; Kubernetes is accessed as the pod's
+    /// service account.
     ///
     /// # Errors
-    /// When the URL is malformed, or the credentials do not fit it.
+    /// Fails if the URL is malformed, or the credentials are not suitable for it.
     pub fn new(url: &str, access: &Access) -> Result<Self, SetupError> {
         match Kubernetes::is_url(url) {
             true => Kubernetes::new(url, &ServiceAccount::of_pod()?).map(Self::Kubernetes),
@@ -34,10 +35,10 @@ impl RemoteStore {
         }
     }
 
-    /// Asks whether a write would be taken, and stores nothing.
+    /// Checks that a write would succeed, without storing anything.
     ///
     /// # Errors
-    /// When a real write would fail.
+    /// Fails if a real write would fail.
     pub fn probe(&self) -> Result<(), MetadataError> {
         match self {
             Self::Etcd(etcd) => etcd.probe(),
@@ -45,7 +46,7 @@ impl RemoteStore {
         }
     }
 
-    /// Each as `HOST:PORT`.
+    /// Returns the servers' addresses, each as `HOST:PORT`.
     pub fn servers(&self) -> &[String] {
         match self {
             Self::Etcd(etcd) => etcd.servers(),
@@ -75,7 +76,7 @@ impl MetadataStore for RemoteStore {
     }
 }
 
-/// What a server gives as its reason, fit for a line of the log.
+/// Extracts the error message from a server's response, shortened and cleaned up for one log line.
 fn reason_in(answer: &serde_json::Value, body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     let reason = answer["message"].as_str().or(answer["error"].as_str()).unwrap_or(text.trim());

@@ -1,5 +1,5 @@
-//! Host names. ureq's own resolver starts a thread for every request, and panics if Linux refuses that, as it does while
-//! the process replaces itself in an upgrade.
+//! Host name resolution. ureq's own resolver starts a thread for every request and panics if Linux refuses, which
+//! happens while the process replaces itself during an upgrade.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc;
@@ -7,10 +7,10 @@ use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::NextTimeout;
 use ureq::{Error, config::Config, http::Uri};
 
-/// As many as [`ResolvedSocketAddrs`] holds.
+/// The capacity of [`ResolvedSocketAddrs`].
 const MAX_ADDRESSES: usize = 16;
 
-/// For addresses that name their port.
+/// A resolver for URLs that include an explicit port.
 #[derive(Debug)]
 pub(crate) struct HostResolver;
 
@@ -22,7 +22,7 @@ impl Resolver for HostResolver {
             found.push(address);
             return Ok(found);
         }
-        // A look-up cannot be interrupted, only left behind.
+        // A lookup cannot be interrupted, so it runs on a thread that is abandoned on timeout.
         let (sender, answer) = mpsc::channel();
         let look_up = move || sender.send(server.to_socket_addrs()).is_ok();
         if std::thread::Builder::new().spawn(look_up.clone()).is_err() {

@@ -1,8 +1,8 @@
-//! One storage node over QUIC under a synthetic load, with one shard and with more.
+//! Benchmarks one storage node over QUIC under a synthetic load, with varying numbers of shards.
 //!
 //! `cargo run --release -p redoubt-quic --example node_load -- [seconds] [shards...]`
 //!
-//! Each client has a protection group of its own. It commits a record, then reads some of its pages, and so on.
+//! Each client has its own protection group. It alternates between committing a record and reading some of its pages.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Where members can be reached.
+//! Network addresses of cluster members, and their lookup.
 
 use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -9,19 +9,20 @@ use parking_lot::Mutex;
 use redoubt_node::{MAX_SHARDS, Placement};
 use redoubt_protocol::NodeId;
 
-/// Where one start of a node listens.
+/// The addresses on which one incarnation of a node listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
-    /// Random, new at every start. A node refuses whoever names another: that one's placement may be out of date.
+    /// A random number chosen at each start of the node. The node rejects a connection that names another incarnation,
+    /// because the caller's placement may be out of date.
     pub incarnation: u64,
-    /// Which shard holds which group.
+    /// The assignment of protection groups to shards.
     pub placement: Placement,
-    /// Each shard's socket.
+    /// The socket address of each shard.
     pub shards: Vec<SocketAddr>,
 }
 
 impl NodeAddress {
-    /// Reads what `Display` wrote.
+    /// Parses the format that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let (incarnation, placement) = (words.next()?.parse().ok()?, words.next()?);
@@ -38,23 +39,24 @@ impl fmt::Display for NodeAddress {
     }
 }
 
-/// Says where a node listens. Asked again and again while there is no connection to it, because a node that was
-/// started again listens elsewhere. May block.
+/// Looks up the addresses of nodes. It is polled while there is no connection to a node, because a restarted node
+/// listens on a new address. May block.
 pub trait Addresses: Send + Sync {
-    /// The node's address; nothing while it is not known.
+    /// Returns the node's address, or `None` if it is not known yet.
     fn address(&self, node: NodeId) -> Option<NodeAddress>;
 
-    /// The address that an instance sends from. It is of the nodes' family.
+    /// Returns the local address that an instance sends from. It has the same address family as the nodes.
     fn source(&self) -> IpAddr {
         Ipv4Addr::UNSPECIFIED.into()
     }
 }
 
-/// Asks for addresses on a thread of its own, so that no commit waits for the metadata store. Clones share it.
+/// Looks up addresses on a background thread, so that no commit waits for the metadata store. Clones share the thread.
 #[derive(Clone)]
 pub(crate) struct Resolver {
     known: Arc<Mutex<HashMap<NodeId, NodeAddress>>>,
-    /// A node is in the queue once. With a slow store, the questions for one that is gone would keep all others out.
+    /// The nodes with a queued lookup. Each node is queued at most once, because with a slow store the lookups for a
+    /// node that is gone would otherwise starve all others.
     queued: Arc<Mutex<HashSet<NodeId>>>,
     questions: mpsc::Sender<NodeId>,
 }
@@ -75,7 +77,7 @@ impl Resolver {
         Ok(resolver)
     }
 
-    /// The last answer, while the question is put again.
+    /// Returns the node's cached address, and queues a lookup to refresh it.
     pub(crate) fn ask(&self, node: NodeId) -> Option<NodeAddress> {
         if self.queued.lock().insert(node) {
             let _panic_was_reported = self.questions.send(node);
@@ -88,7 +90,7 @@ impl Resolver {
 mod tests {
     use super::*;
 
-    /// It answers only when the test takes the question.
+    /// An address directory whose lookups block until the test receives them.
     struct Slow(mpsc::SyncSender<u16>);
 
     impl Addresses for Slow {

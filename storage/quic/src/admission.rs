@@ -1,4 +1,4 @@
-//! Which of the certificates that the authority has signed belong to present members.
+//! Tracks which of the certificates signed by the cluster's authority belong to current members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,20 +9,21 @@ use parking_lot::RwLock;
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 
-/// A list of fingerprints. Until one is set, every certificate of the authority is admitted. Clones share it.
+/// An allowlist of certificate fingerprints. Until a list is set, every certificate signed by the authority is allowed.
+/// Clones share the list.
 #[derive(Clone, Debug, Default)]
 pub struct Admitted(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// With the thread that keeps it current.
+    /// The fingerprints, and the thread that refreshes them.
     list: RwLock<Option<(BTreeSet<String>, Thread)>>,
     version: AtomicU64,
 }
 
 impl Admitted {
-    /// Replaces the list; connections of members that are not on it are closed. `keeper` is unparked when an unlisted
-    /// certificate is presented, since its owner may just have joined.
+    /// Replaces the list. Connections of members that are not on it are closed. `refresher` is unparked when an
+    /// unlisted certificate is presented, because its owner may have just joined.
     pub fn set(&self, fingerprints: BTreeSet<String>, keeper: Thread) {
         let mut list = self.0.list.write();
         if list.as_ref().is_none_or(|(before, _)| *before != fingerprints) {
@@ -31,7 +32,7 @@ impl Admitted {
         *list = Some((fingerprints, keeper));
     }
 
-    /// Whether a verified chain is that of a present member.
+    /// Whether a verified certificate chain belongs to a current member.
     pub fn contains(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((list, keeper)) = &*self.0.list.read() else { return true };
         let is_listed = chain.first().is_some_and(|certificate| list.contains(&fingerprint(certificate)));
@@ -41,7 +42,7 @@ impl Admitted {
         is_listed
     }
 
-    /// Rises with every change of the list. Zero while there is none.
+    /// Returns a number that increases with every change of the list. It is zero until a list is set.
     pub(crate) fn version(&self) -> u64 {
         self.0.version.load(Ordering::Acquire)
     }

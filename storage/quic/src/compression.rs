@@ -1,4 +1,5 @@
-//! Frames with pages or missed records travel compressed (`storage/protocol/MESSAGES.md`). Most pages then fit a packet or two instead of six.
+//! Compression of frames that carry pages or missed records (`storage/protocol/MESSAGES.md`). Most pages then fit in
+//! one or two packets instead of six.
 
 use redoubt_node::pages::transfer::whole_form;
 use redoubt_page::PAGE_BYTES;
@@ -6,14 +7,15 @@ use redoubt_protocol::{FRAME_HEADER_BYTES, Images, Message, PROTOCOL_VERSION, Pa
 
 use crate::error::LinkError;
 
-/// In a frame's header, where a message has its kind.
+/// The value in a frame header's message kind field that marks a compressed frame.
 const COMPRESSED: u8 = 0xff;
-/// The header, and the length of the frame inside.
+/// The size of a compressed frame's header plus the length of the inner frame.
 const HEAD_BYTES: usize = FRAME_HEADER_BYTES + 4;
-/// A longer frame travels as it is.
+/// Frames longer than this are sent uncompressed.
 const MAX_PLAIN_BYTES: usize = 4 << 20;
 
-/// Appends the frame of such a message, if it gets shorter by an eighth. Says whether it has.
+/// Appends the message as a compressed frame, if it carries pages or missed records and shrinks by at least an eighth.
+/// Returns whether it did.
 pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     let is_whole_page = matches!(message, Message::PageReply(reply) if reply.image.len() == PAGE_BYTES);
     if !is_whole_page && !matches!(message, Message::RangeReply(_) | Message::Fill(_)) {
@@ -32,7 +34,7 @@ pub(crate) fn compress(message: &Message, out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// The frame inside a compressed one; any other as it is.
+/// Decompresses a compressed frame. Returns any other frame unchanged.
 pub(crate) fn expand(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
     let Some((&[_, COMPRESSED, .., a, b, c, d], packed)) = frame.split_first_chunk::<HEAD_BYTES>() else {
         return Ok(frame);
@@ -45,7 +47,8 @@ pub(crate) fn expand(frame: Vec<u8>) -> Result<Vec<u8>, LinkError> {
     }
 }
 
-/// Stored pages as whole ones, for a member that reads nothing compressed. Nothing when one is damaged.
+/// Builds a message with uncompressed page images, for a member that does not support compression. Returns `None` if a
+/// page is corrupt.
 pub(crate) fn with_whole_pages(head: &Images, pages: &[StoredPage]) -> Option<Message> {
     let mut whole = Vec::new();
     for page in pages {

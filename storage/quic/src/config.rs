@@ -1,4 +1,4 @@
-//! How connections behave.
+//! QUIC transport configuration.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,27 +8,31 @@ use quinn_proto::{AckFrequencyConfig, EndpointConfig, MtuDiscoveryConfig, Transp
 
 use crate::congestion::{FlooredCubicFactory, UNACKED_PACKETS};
 
-/// A connection on which nothing has come for so long is given up.
+/// A connection is closed when nothing has been received on it for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(4);
 /// Something is sent at least this often, so that silence means failure.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
-/// What a round trip is taken for until one has been measured. A member that is still starting hears none of the first
-/// packets: with QUIC's default of 333 ms they would be repeated after one and three seconds.
+/// The round-trip time assumed until one has been measured. A member that is still starting misses the first packets,
+/// and with QUIC's default of 333 ms they would be retransmitted only after one and three seconds.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(20);
-/// What a stream may have under way. More would only wait in the other end's memory; less would keep a fast
+/// A stream's flow control window. More data would only wait in the receiver's memory, and less would leave a fast
 /// network idle.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// By so many packets one may be overtaken and not count as lost: a writer's threads send side by side.
+/// How many later packets may overtake a packet before it counts as lost. Reordering is common because a writer's
+/// threads send concurrently.
 const REORDERED_PACKETS: u32 = 16;
-/// The largest datagram tried. Loopback and large frames take it; elsewhere the search finds less.
+/// The largest datagram size that MTU discovery tries. Loopback and jumbo frames support it; on other paths discovery
+/// finds a smaller size.
 const MAX_DATAGRAM_BYTES: u16 = 16_000;
 
-/// Streams of each connection.
+/// The number of streams per connection.
 const LANES: u32 = crate::link::Lane::ALL.len() as u32;
-/// A lost last packet is sent again only after this time. QUIC's 25 ms stay for loopback, which loses none.
+/// The maximum delay of an acknowledgement. A lost final packet is retransmitted only after this time. Loopback loses
+/// no packets, so it keeps QUIC's default of 25 ms.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
 
-/// The loopback interface takes the largest datagrams; on any other path the MTU is searched for.
+/// Returns the transport configuration for a peer. Loopback starts with the largest datagrams, and other paths use MTU
+/// discovery.
 pub(crate) fn transport(other: SocketAddr) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     let mut mtu = MtuDiscoveryConfig::default();
@@ -44,7 +48,7 @@ pub(crate) fn transport(other: SocketAddr) -> Arc<TransportConfig> {
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
         .receive_window(VarInt::from_u32(LANES * STREAM_WINDOW_BYTES))
-        // More than all streams can have under way, so that records never take the room of reads.
+        // The send window exceeds the sum of all stream windows, so that records never block reads.
         .send_window(u64::from(2 * LANES * STREAM_WINDOW_BYTES))
         .packet_threshold(REORDERED_PACKETS)
         .ack_frequency_config(Some(acks))

@@ -1,4 +1,5 @@
-//! CUBIC with a floor under its window. In a data centre a lost packet seldom means a full link.
+//! CUBIC congestion control with a minimum window. In a data centre, packet loss seldom means that the link is
+//! saturated.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -7,9 +8,11 @@ use std::time::Instant;
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{Controller, ControllerFactory, Cubic, CubicConfig};
 
-/// So many packets may go unacknowledged by QUIC. Mostly an answer carries the acknowledgement before that.
+/// The number of packets that QUIC may receive before it must acknowledge them. Usually a response carries the
+/// acknowledgement earlier.
 pub(crate) const UNACKED_PACKETS: u32 = 14;
-/// More than so many of the largest packets: otherwise every window would end in a wait for the delayed acknowledgement.
+/// The minimum congestion window. It exceeds `UNACKED_PACKETS` packets of the largest size, or every window would end
+/// with a wait for the delayed acknowledgement.
 const LEAST_WINDOW_BYTES: u64 = 256 << 10;
 
 pub(crate) struct FlooredCubicFactory;

@@ -1,4 +1,4 @@
-//! The connections to one node, one for each of its shards, dialled again whenever one of them ends.
+//! Maintains the connections to one node, one per shard, and reconnects whenever one of them ends.
 
 use std::time::{Duration, Instant};
 
@@ -10,18 +10,19 @@ use crate::endpoint::Endpoint;
 use crate::error::LinkError;
 use crate::link::Link;
 
-/// The least and the most time between two looks at the address of a node that is not connected. In between it is a
-/// sixteenth of the time for which it has not been.
+/// The minimum and maximum interval between address lookups for a disconnected node. Within these bounds, the interval
+/// is a sixteenth of the time since it was disconnected.
 const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
-/// After a minute that grows slowly up to this, for the node may have been replaced, and each look is a request to the store.
+/// After a minute, the lookup interval grows slowly up to this, because the node may have been replaced and each lookup
+/// is a request to the metadata store.
 const RAREST_LOOK: Duration = Duration::from_secs(5);
-/// The least and the most time between two attempts at the same address.
+/// The minimum and maximum interval between connection attempts to the same address.
 const ATTEMPTS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 pub(crate) struct Dialler {
     pub(crate) node: NodeId,
     address: Option<NodeAddress>,
-    /// By shard; none between attempts.
+    /// The connection to each shard. Empty between attempts.
     links: Vec<Origin>,
     is_up: bool,
     down_since: Instant,
@@ -51,17 +52,18 @@ impl Dialler {
         self.links.contains(&link)
     }
 
-    /// The connection to the shard that holds a group, while all stand.
+    /// Returns the connection to the shard that holds a group, provided that all of the node's connections are open.
     pub(crate) fn link_for(&self, pg: PgId) -> Option<Origin> {
         self.address.as_ref().filter(|_| self.is_up).map(|address| self.links[address.placement.shard_of(pg)])
     }
 
-    /// When `look` has something to do.
+    /// Returns the time at which `poll_connect` should next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         (!self.is_up).then_some(self.look_at)
     }
 
-    /// Dials if it is time. An attempt at an address that the node has left is given up at once.
+    /// Starts a connection attempt if one is due. An attempt at an address that the node no longer uses is abandoned
+    /// immediately.
     pub(crate) fn look(&mut self, endpoint: &mut Endpoint, resolver: &Resolver, now: Instant) {
         if self.is_up || now < self.look_at {
             return;
@@ -86,13 +88,13 @@ impl Dialler {
         self.address = Some(address);
     }
 
-    /// One of its connections has opened. Returns whether the node is up from now on.
+    /// Called when one of the node's connections has opened. Returns whether the node has just become up.
     pub(crate) fn on_opened(&mut self, endpoint: &Endpoint) -> bool {
         let are_open = self.links.iter().all(|link| endpoint.links.get(*link).is_some_and(Link::is_open));
         are_open && !std::mem::replace(&mut self.is_up, true)
     }
 
-    /// Ends all of its connections. Returns whether the node was up.
+    /// Closes all connections to the node. Returns whether the node was up.
     pub(crate) fn hang_up(&mut self, endpoint: &mut Endpoint, now: Instant) -> bool {
         for link in self.links.drain(..) {
             if let Some(link) = endpoint.links.get_mut(link) {
@@ -124,7 +126,7 @@ mod tests {
         }
     }
 
-    /// Nothing is sent here and no timer runs out, so only the new address can end the first attempt.
+    /// No packet is sent and no timer expires in this test, so only the new address can end the first attempt.
     #[test]
     fn an_attempt_at_an_address_that_a_node_has_left_is_given_up() {
         let home = tempfile::tempdir().expect("a temporary directory");

@@ -1,5 +1,5 @@
-//! The connections of one socket. It has no thread and makes no system call: its owner hands in datagrams and the
-//! time, and sends what comes out.
+//! The QUIC connections of one socket. The endpoint has no thread and does no I/O: its owner passes in datagrams and
+//! the time, and sends the datagrams that it produces.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,8 @@ use crate::tls::{Identity, MemberName};
 
 /// No more connections than this are accepted.
 const MAX_LINKS: usize = 4096;
-/// Calls' worth of datagrams that one connection makes before others, and the shard, have their turn.
+/// The number of send calls' worth of datagrams that one connection may produce before other connections and the shard
+/// get to run.
 const CALLS_PER_TURN: usize = 16;
 
 pub(crate) struct Endpoint {
@@ -28,17 +29,17 @@ pub(crate) struct Endpoint {
     accepting: ServerConfig,
     own: MemberName,
     admitted: Admitted,
-    /// Its version when the idle connections were last checked.
+    /// The allowlist's version when the idle connections were last checked.
     admitted_version: u64,
     incarnation: u64,
-    /// By a number that is not used again.
+    /// The connections, keyed by an ID that is never reused.
     pub(crate) links: Links,
     origins: BTreeMap<ConnectionHandle, Origin>,
     last_origin: u64,
 }
 
 impl Endpoint {
-    /// An endpoint that dials, and with an incarnation is dialled too.
+    /// Creates an endpoint for outgoing connections. With an incarnation, it also accepts incoming ones.
     pub(crate) fn new(
         identity: &Identity,
         socket: &Socket,
@@ -65,7 +66,7 @@ impl Endpoint {
         })
     }
 
-    /// Begins to connect to a shard of a node.
+    /// Starts connecting to one shard of a node.
     pub(crate) fn dial(
         &mut self,
         node: NodeId,
@@ -87,7 +88,7 @@ impl Endpoint {
         origin
     }
 
-    /// Takes datagrams in, and lets timers run out.
+    /// Processes received datagrams and expired timers.
     pub(crate) fn advance(&mut self, now: Instant, incoming: &mut Incoming, outgoing: &mut Outgoing) {
         for (meta, datagram) in incoming.datagrams.drain(..) {
             let ecn = meta.ecn.and_then(|ecn| EcnCodepoint::from_bits(ecn as u8));
@@ -141,13 +142,13 @@ impl Endpoint {
         }
     }
 
-    /// The next thing that became of a connection, and where its other end is.
+    /// Returns the next connection event, with the connection's ID and remote address.
     pub(crate) fn next_news(&mut self) -> Option<(Origin, SocketAddr, News)> {
         let (origin, link) = self.links.active_mut().find(|(_, link)| !link.news.is_empty())?;
         Some((origin, link.connection.remote_address(), link.news.pop_front()?))
     }
 
-    /// Makes the datagrams that are due. Returns when to come back, if that is before `latest`.
+    /// Produces the datagrams that are ready to send. Returns the time at which to call again, at most `latest`.
     pub(crate) fn transmit(
         &mut self,
         socket: &Socket,
@@ -172,7 +173,7 @@ impl Endpoint {
                 link.is_touched = (0..CALLS_PER_TURN)
                     .all(|_| outgoing.add(|bytes| link.connection.poll_transmit(now, segments, bytes)));
                 link.deadline = link.connection.poll_timeout();
-                // It may have ended in making datagrams, which the next turn takes in.
+                // The connection may have ended while producing datagrams. The next poll handles that.
                 link.is_touched |= link.connection.is_drained() && link.is_open();
             }
             let is_due = link.is_touched || !link.news.is_empty();
@@ -182,7 +183,7 @@ impl Endpoint {
         self.links.idle_until().map_or(latest, |until| until.min(latest))
     }
 
-    /// Ends every connection, and tells the other ends so.
+    /// Closes every connection and notifies the peers.
     pub(crate) fn close(&mut self, socket: &Socket) {
         let mut outgoing = Outgoing::default();
         self.links.activate_all();

@@ -1,11 +1,11 @@
-//! What can go wrong between members.
+//! Errors in communication between cluster members.
 
 use std::io;
 use std::path::PathBuf;
 
 use redoubt_protocol::DecodeError;
 
-/// Why members cannot speak with one another.
+/// An error in setting up communication between members.
 #[derive(Debug, thiserror::Error)]
 pub enum QuicError {
     /// A certificate or key cannot be read or written.
@@ -13,10 +13,10 @@ pub enum QuicError {
     File {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// A certificate or key is not what it should be.
+    /// A certificate or key is invalid.
     #[error("certificates: {0}")]
     Certificates(String),
     /// The socket cannot be opened.
@@ -24,15 +24,15 @@ pub enum QuicError {
     Listen {
         /// The address.
         address: std::net::SocketAddr,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Threads or sockets cannot be had.
+    /// A thread or socket could not be created.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Why a connection ended. The member that dialled tries again.
+/// The reason why a connection ended. The member that initiated it reconnects.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
     #[error(transparent)]

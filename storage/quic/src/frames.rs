@@ -1,4 +1,4 @@
-//! Messages to bytes on a stream, and back. The frames are those of `storage/protocol/MESSAGES.md`.
+//! Encodes messages as frames on a stream, and decodes them. `storage/protocol/MESSAGES.md` defines the frames.
 
 use std::collections::VecDeque;
 
@@ -9,23 +9,25 @@ use crate::compression::{compress, expand, with_whole_pages};
 use crate::error::LinkError;
 use crate::packing::unpack;
 
-/// Records and images shorter than this are copied behind their frame's head: cheaper than a chunk of their own.
+/// Records and images shorter than this are copied in after their frame's header, which is cheaper than a separate
+/// chunk.
 const COPY_BELOW_BYTES: usize = 4096;
-/// Bytes that may wait for a stream's window. Messages beyond them are dropped: the machines ask again.
+/// The maximum number of bytes queued while a stream's window is full. Further messages are dropped, and the protocol's
+/// state machines retry.
 const MAX_WAITING_BYTES: usize = 16 << 20;
-/// So much of what a frame's head promises is allocated before it has come.
+/// The most that is allocated for a frame, on the basis of its declared length, before the data has arrived.
 const TRUSTED_BYTES: usize = 1 << 20;
 
-/// The bytes of messages, in order. Long records and images are shared, not copied.
+/// A queue of encoded messages. Long records and images are shared rather than copied.
 #[derive(Default)]
 pub(crate) struct FrameWriter {
     chunks: VecDeque<Bytes>,
-    /// What follows the chunks.
+    /// Encoded bytes that come after `chunks`.
     last: Vec<u8>,
     waiting_bytes: usize,
-    /// The stream did not take all chunks.
+    /// Whether the stream did not accept all chunks at the last write.
     pub(crate) is_blocked: bool,
-    /// The other end reads compressed frames.
+    /// Whether the peer supports compressed frames.
     pub(crate) compresses: bool,
 }
 
@@ -53,15 +55,15 @@ impl FrameWriter {
         }
     }
 
-    /// The stream has taken so many bytes, of which so many chunks whole.
+    /// Records that the stream has accepted `bytes` bytes, including `chunks` complete chunks.
     pub(crate) fn on_written(&mut self, bytes: usize, chunks: usize) {
         self.chunks.drain(..chunks);
-        // A greeting is not counted.
+        // The greeting is not included in `waiting_bytes`.
         self.waiting_bytes = self.waiting_bytes.saturating_sub(bytes);
         self.is_blocked = !self.chunks.is_empty();
     }
 
-    /// Everything that waits.
+    /// Returns all queued data as chunks.
     pub(crate) fn chunks(&mut self) -> &mut VecDeque<Bytes> {
         if !self.last.is_empty() {
             self.chunks.push_back(Bytes::copy_from_slice(&self.last));
@@ -71,19 +73,19 @@ impl FrameWriter {
     }
 }
 
-/// Cuts a stream into messages.
+/// Splits a byte stream into messages.
 #[derive(Default)]
 pub(crate) struct FrameReader {
-    /// What has come of the next frame.
+    /// The part of the next frame received so far.
     frame: Vec<u8>,
 }
 
 impl FrameReader {
-    /// Appends the messages that these bytes complete. Memory grows with what is really received, whatever a frame's
-    /// head promises.
+    /// Appends the messages that these bytes complete. Memory use grows with the bytes actually received, whatever
+    /// length a frame's header declares.
     pub(crate) fn push(&mut self, mut bytes: &[u8], messages: &mut Vec<Message>) -> Result<(), LinkError> {
         loop {
-            // A head that has come in one piece spares the frame a second allocation.
+            // If the header arrived in one piece, the frame needs no second allocation.
             let begun = if self.frame.is_empty() { bytes } else { &self.frame };
             let body_bytes = begun.first_chunk().map(body_length).transpose()?;
             let missing = FRAME_HEADER_BYTES + body_bytes.unwrap_or(0) - self.frame.len();
@@ -176,7 +178,7 @@ mod tests {
             for bit in 0..8 {
                 let mut bad = good.clone();
                 bad[at] ^= 1 << bit;
-                // Some flips make another good message; what counts is that all of them are survived.
+                // Some bit flips produce another valid message. The test only requires that none causes a panic.
                 let _ = FrameReader::default().push(&bad, &mut Vec::new());
             }
         }

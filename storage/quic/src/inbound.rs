@@ -1,7 +1,7 @@
-//! What a member sent and the shard has not fetched yet, within a bound.
+//! A bounded queue of the messages that a member has sent and the shard has not fetched yet.
 //!
-//! The shard fetches when it is about to write, as it does from a writer in the same process. While it does
-//! not, the queue fills, then this member's stream is not read on, and in the end the sender gathers.
+//! The shard fetches them when it is about to write, as it does from a writer in the same process. If it stops
+//! fetching, the queue fills, the member's stream is no longer read, and eventually messages accumulate at the sender.
 
 use std::collections::VecDeque;
 
@@ -10,12 +10,12 @@ use redoubt_node::Cargo;
 use redoubt_page::Lsn;
 use redoubt_protocol::Message;
 
-/// Bytes of records and images that may wait.
+/// The maximum number of queued bytes of records and images.
 const MAX_QUEUED_BYTES: usize = 16 << 20;
-/// Messages that may wait.
+/// The maximum number of queued messages.
 const MAX_QUEUED_MESSAGES: usize = 4096;
 
-/// See the module.
+/// The queue of one member's messages that the shard has not fetched yet.
 #[derive(Default)]
 pub(crate) struct Inbound {
     queue: Mutex<Queue>,
@@ -27,7 +27,7 @@ struct Queue {
     bytes: usize,
 }
 
-/// How many bytes a message takes up here.
+/// Returns the number of bytes that a message counts for in the queue.
 fn queued_bytes(message: &Message) -> usize {
     match message {
         Message::Images(images) => images.images.len_bytes(),
@@ -35,7 +35,7 @@ fn queued_bytes(message: &Message) -> usize {
     }
 }
 
-/// How many bytes of records a message carries: of what needs space in the log.
+/// Returns the number of record bytes in a message, which is the part that needs log space.
 fn record_bytes(message: &Message) -> usize {
     match message {
         Message::Append(append) => append.batch.as_ref().map_or(0, |batch| batch.bytes().len()),
@@ -50,7 +50,7 @@ impl Inbound {
         queue.bytes < MAX_QUEUED_BYTES && queue.messages.len() < MAX_QUEUED_MESSAGES
     }
 
-    /// Takes messages in, in order.
+    /// Appends messages to the queue, in order.
     pub(crate) fn put(&self, messages: &mut Vec<Message>) {
         let mut queue = self.queue.lock();
         queue.bytes += messages.iter().map(queued_bytes).sum::<usize>();
@@ -66,7 +66,8 @@ impl Cargo for Inbound {
         while let Some(message) = queue.messages.pop_front() {
             let bytes = record_bytes(&message);
             if bytes > 0 && max_bytes == 0 {
-                // Promises and questions overtake records that there is no space for, as they may on any network.
+                // Epoch promises and requests may overtake records for which there is no space, as they could on any
+                // network.
                 held_back.push_back(message);
                 continue;
             }
@@ -82,12 +83,12 @@ impl Cargo for Inbound {
     }
 
     fn read_floor(&self) -> Lsn {
-        // What the segments have heard with their batches is all that is known here.
+        // This side knows only the read floor that the segments have received with their batches.
         Lsn::ZERO
     }
 
     fn positions_wanted(&self, _lsn: Lsn) {
-        // A writer in another process announces positions that moved by itself, at an interval.
+        // A writer in another process periodically announces changed positions on its own.
     }
 }
 

@@ -1,9 +1,9 @@
-//! Storage nodes and their writer as processes of their own: the messages of `redoubt-protocol` over QUIC
-//! with mutual TLS.
+//! The transport for storage nodes and a writer that run as separate processes: the messages of `redoubt-protocol` over
+//! QUIC with mutual TLS.
 //!
-//! Who speaks is decided by certificates that the cluster's own authority signed; what is said is decided by the
-//! protocol's machines. This crate carries frames, holds queues within bounds, and dials again. It joins
-//! client and node, which know nothing of each other. See this crate's README.
+//! Members are authenticated by certificates signed by the cluster's own authority. The protocol's state machines
+//! decide which messages are sent. This crate carries frames, keeps queues bounded, and reconnects. It connects the
+//! client and node crates, which do not depend on each other. See this crate's README.
 
 mod addresses;
 mod admission;

@@ -1,11 +1,12 @@
-//! One connection: three streams of messages, behind a greeting.
+//! One QUIC connection between members: a greeting, followed by three streams of messages.
 //!
-//! The member that dials opens the streams, and begins the first with who it is and whom it means:
+//! The connecting member opens the streams. It starts the first one with a greeting that identifies itself and the node
+//! incarnation that it expects:
 //!
 //! ```text
 //!  0  magic        "RdQL"
-//!  4  incarnation  u64, little endian: of the node that is dialled
-//! 12  name         20 bytes, padded with zeroes: the member that dials, as in its certificate
+//!  4  incarnation  u64, little endian: the incarnation of the target node
+//! 12  name         20 bytes, padded with zeroes: the connecting member, as in its certificate
 //! ```
 
 use std::collections::VecDeque;
@@ -23,22 +24,22 @@ use crate::frames::{FrameReader, FrameWriter};
 use crate::tls::{MemberName, agreed_version, names, peer_chain};
 
 const MAGIC: [u8; 4] = *b"RdQL";
-/// The versions of a connection that brought compressed frames, pages in parts, and reports of copies.
+/// The connection versions that introduced compressed frames, partial page replies, and reports of page copies.
 const COMPRESSION_VERSION: u8 = 4;
 const PAGE_PARTS_VERSION: u8 = 5;
 const COPY_REPORTS_VERSION: u8 = 6;
 const GREETING_BYTES: usize = 32;
-/// How long a member may take to connect and say who it is.
+/// How long a member may take to connect and identify itself.
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
 
-/// A stream's purpose.
+/// One of a connection's three streams, identified by the traffic that it carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// Everything that changes something, in order, and its answers.
+    /// All requests that change state, in order, and their responses.
     Changes,
-    /// Reads of single pages, and their answers.
+    /// Single-page reads and their responses.
     Reads,
-    /// Reads of several pages, and their answers: a scan holds up no single page.
+    /// Multi-page reads and their responses, kept separate so that a scan does not delay single-page reads.
     Ranges,
 }
 
@@ -50,15 +51,15 @@ impl Lane {
     }
 }
 
-/// How far a connection has come.
+/// The state of a connection's setup.
 pub(crate) enum Stage {
-    /// This member dials one start of another.
+    /// This member is connecting to a specific incarnation of a node.
     Dialling {
         own: MemberName,
         other: MemberName,
         incarnation: u64,
     },
-    /// This start of a node was dialled, and has heard so much of the greeting.
+    /// This incarnation of a node has accepted the connection, and has received part of the greeting.
     Accepting {
         incarnation: u64,
         heard: Vec<u8>,
@@ -67,9 +68,9 @@ pub(crate) enum Stage {
     Closed,
 }
 
-/// What became of a connection.
+/// A change in a connection's state.
 pub(crate) enum News {
-    /// It carries messages to and from this member.
+    /// The connection is ready to carry messages to and from this member.
     Opened(MemberName),
     Closed(LinkError),
 }
@@ -77,17 +78,17 @@ pub(crate) enum News {
 pub(crate) struct Link {
     pub(crate) handle: ConnectionHandle,
     pub(crate) connection: Connection,
-    /// Something has happened since it was last asked for datagrams.
+    /// Whether anything has happened since the connection was last polled for datagrams.
     pub(crate) is_touched: bool,
-    /// When its first timer runs out.
+    /// The time at which the connection's earliest timer expires.
     pub(crate) deadline: Option<Instant>,
     pub(crate) news: VecDeque<News>,
     stage: Stage,
     begun: Instant,
-    /// The version of the list of members against which it was last checked.
+    /// The version of the member allowlist against which the connection was last checked.
     admitted_version: u64,
     streams: [Stream; Lane::ALL.len()],
-    /// A node of release 0.3.0 or before has no third stream.
+    /// The stream used for multi-page reads. Nodes of release 0.3.0 or earlier have no third stream.
     pub(crate) lane_for_ranges: Lane,
     pub(crate) reads_page_parts: bool,
     pub(crate) reports_copies: bool,
@@ -122,7 +123,7 @@ impl Link {
         }
     }
 
-    /// Takes in what datagrams and timers have changed.
+    /// Processes the events caused by received datagrams and expired timers.
     pub(crate) fn advance(&mut self, now: Instant) {
         self.is_touched = true;
         if let Err(error) = self.take_events(now) {
@@ -164,7 +165,7 @@ impl Link {
         let mut greeting = [&MAGIC[..], &incarnation.to_le_bytes(), own.to_string().as_bytes()].concat();
         greeting.resize(GREETING_BYTES, 0);
         self.streams[Lane::Changes as usize].writer.chunks().push_back(greeting.into());
-        // Requests for pages overtake records.
+        // Page requests have priority over records.
         self.open(other, [self.lane_for_ranges, Lane::Reads])
     }
 
@@ -185,11 +186,12 @@ impl Link {
         let name = rest.strip_prefix(&incarnation.to_le_bytes()).ok_or(LinkError::Restarted)?;
         let name =
             std::str::from_utf8(name).ok().and_then(|name| MemberName::parse(name.trim_end_matches('\0')));
-        // Acknowledgements overtake pages, and single pages overtake ranges.
+        // Acknowledgements have priority over pages, and single pages over ranges.
         self.open(name.ok_or(LinkError::Stranger("its name is no member's"))?, [Lane::Reads, Lane::Changes])
     }
 
-    /// The `urgent` lanes go before the third, and the last of them first.
+    /// Verifies the peer's identity and marks the connection open. The `urgent` lanes have priority over the remaining
+    /// one, and the last of them has the highest priority.
     fn open(&mut self, other: MemberName, urgent: [Lane; 2]) -> Result<(), LinkError> {
         if !names(&peer_chain(&self.connection), other) {
             return Err(LinkError::Stranger("its certificate is another member's"));
@@ -209,7 +211,8 @@ impl Link {
         Ok(())
     }
 
-    /// Ends a connection with somebody who is no member, or is one no more, whichever side has dialled.
+    /// Closes the connection if the peer is not, or is no longer, a cluster member, regardless of which side initiated
+    /// it.
     pub(crate) fn check_admission(&mut self, admitted: &Admitted) {
         let version = admitted.version();
         if version != self.admitted_version && self.is_open() {
@@ -220,7 +223,7 @@ impl Link {
         }
     }
 
-    /// Ends the connection, unless it has ended.
+    /// Closes the connection, unless it is already closed.
     pub(crate) fn close(&mut self, why: LinkError) {
         if !matches!(std::mem::replace(&mut self.stage, Stage::Closed), Stage::Closed) {
             self.connection.close(Instant::now(), 0_u32.into(), Bytes::new());
@@ -234,7 +237,7 @@ impl Link {
         matches!(self.stage, Stage::Open)
     }
 
-    /// Whether only a datagram, a timer or a new message can give it work.
+    /// Whether the connection has no work until a datagram arrives, a timer expires or a message is queued.
     pub(crate) fn is_idle(&self) -> bool {
         let is_waiting = |stream: &Stream| stream.may_have_bytes || stream.writer.is_blocked;
         self.is_open() && !self.is_touched && self.news.is_empty() && !self.streams.iter().any(is_waiting)
@@ -245,8 +248,8 @@ impl Link {
         self.is_open() && self.streams[lane as usize].may_have_bytes
     }
 
-    /// Reads up to so many bytes of a stream and appends the messages that they complete. Bytes that are no message,
-    /// or one that is not allowed, end the connection.
+    /// Reads up to `max_bytes` from a stream and appends the messages that they complete. Malformed data or a
+    /// disallowed message closes the connection.
     pub(crate) fn receive(
         &mut self,
         lane: Lane,
@@ -276,12 +279,12 @@ impl Link {
         }
     }
 
-    /// Whether messages wait that the stream's window has had no room for.
+    /// Whether messages are queued because the stream's window is full.
     pub(crate) fn is_blocked(&self, lane: Lane) -> bool {
         self.streams[lane as usize].writer.is_blocked
     }
 
-    /// Hands queued messages to QUIC, as far as the windows allow.
+    /// Passes queued messages to QUIC, as far as the flow control windows allow.
     pub(crate) fn write(&mut self) {
         for lane in Lane::ALL {
             let writer = &mut self.streams[lane as usize].writer;
@@ -298,7 +301,7 @@ impl Link {
     }
 }
 
-/// Hands `take` up to so many bytes of a stream. Returns whether more may be there.
+/// Passes up to `max_bytes` of a stream to `take`. Returns whether more may be available.
 fn read(
     connection: &mut Connection,
     lane: Lane,
@@ -306,7 +309,7 @@ fn read(
     mut take: impl FnMut(&[u8]) -> Result<(), LinkError>,
 ) -> Result<bool, LinkError> {
     let mut stream = connection.recv_stream(lane.stream());
-    // Dropping them gives the other end credit for what was read.
+    // Dropping `chunks` gives the peer flow control credit for the bytes read.
     let mut chunks = stream.read(true).map_err(|_| LinkError::Closed)?;
     while max_bytes > 0 {
         match chunks.next(max_bytes) {

@@ -1,4 +1,5 @@
-//! The connections of a socket. A turn looks only at the *active* ones, so that a commit does not pay for idle peers.
+//! The set of a socket's connections. Each poll examines only the *active* ones, so that idle peers add no cost to a
+//! commit.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,15 +8,16 @@ use redoubt_protocol::Origin;
 
 use crate::link::Link;
 
-/// A connection whose next timer is nearer stays active: it waits for an acknowledgement, or owes one.
+/// A connection stays active if its next timer expires within this time, because it is then waiting for an
+/// acknowledgement or has to send one.
 const LEAST_IDLE: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(crate) struct Links {
-    /// In rising order.
+    /// The active connections, sorted by ID.
     active: Vec<(Origin, Box<Link>)>,
     idle: BTreeMap<Origin, Box<Link>>,
-    /// No timer of an idle connection runs out earlier.
+    /// A lower bound on the earliest timer of any idle connection.
     idle_until: Option<Instant>,
 }
 
@@ -35,7 +37,7 @@ impl Links {
             .map(|link| &**link)
     }
 
-    /// Makes it active.
+    /// Returns a connection for modification, and marks it active.
     pub(crate) fn get_mut(&mut self, origin: Origin) -> Option<&mut Link> {
         let place = self.place(origin);
         if let Err(at) = place {
@@ -49,7 +51,7 @@ impl Links {
         self.active().map(|(_, link)| link).chain(self.idle.values().map(|link| &**link))
     }
 
-    /// Among them are all that are not [`Link::is_idle`].
+    /// Iterates over the active connections, which include all that are not [`Link::is_idle`].
     pub(crate) fn active(&self) -> impl Iterator<Item = (Origin, &Link)> {
         self.active.iter().map(|(origin, link)| (*origin, &**link))
     }
@@ -64,12 +66,13 @@ impl Links {
         self.idle_until = None;
     }
 
-    /// When [`Links::activate_all`] is due.
+    /// Returns the time at which [`Links::activate_all`] must be called.
     pub(crate) fn idle_until(&self) -> Option<Instant> {
         self.idle_until
     }
 
-    /// Drops the active connections that `keep` refuses, and sets aside those that have nothing to do for a while.
+    /// Removes the active connections for which `keep` returns false, and moves those with no work in the near future
+    /// to the idle set.
     pub(crate) fn retain_active(&mut self, now: Instant, mut keep: impl FnMut(&mut Link) -> bool) {
         self.active.retain_mut(|(_, link)| keep(link));
         let soon = Some(now + LEAST_IDLE);

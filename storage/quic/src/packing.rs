@@ -1,4 +1,5 @@
-//! Long batches travel compressed, in the blocks that the nodes' logs store.
+//! Compression of large record batches for sending. A packed batch has the same block format that the nodes store in
+//! their logs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -9,23 +10,25 @@ use redoubt_protocol::{
     Append, BatchSummary, DecodeError, Message, NodeId, PackedAppend, RecordBatch, SharedBytes,
 };
 
-/// So much is kept for the segments that are sent a batch later.
+/// The size of the cache of packed batches, which are kept for segments that are sent the same batch later.
 const KEPT_BYTES: usize = 16 << 20;
-/// The limit while the writer still holds the oldest batch. A segment that is further behind has its batches packed again.
+/// The cache's size limit while the writer still holds the oldest cached batch. For a segment that is further behind,
+/// batches are packed again.
 const MAX_KEPT_BYTES: usize = 64 << 20;
 
-/// Keeps messages in order while their batches are packed, each once for all segments. Its owner does the packing, without a lock.
+/// A queue that keeps messages in order while their batches are packed. Each batch is packed once for all segments. The
+/// queue's owner does the packing, without holding a lock.
 #[derive(Default)]
 pub(crate) struct Packing {
-    /// Messages from the first one on whose batch is not packed yet.
+    /// The queued messages, starting with the first one whose batch is not packed yet.
     waiting: VecDeque<(NodeId, Message)>,
-    /// By first and last record: no LSN is used twice.
+    /// Packed batches, keyed by their first and last LSN. The key is unique because no LSN is reused.
     kept: BTreeMap<(Lsn, Lsn), (SharedBytes, Weak<BatchSummary>)>,
     kept_bytes: usize,
 }
 
 impl Packing {
-    /// Returns the message as it travels, unless it has to wait.
+    /// Returns the message in the form to send, or queues it and returns `None` if it must wait for packing.
     pub(crate) fn push(&mut self, node: NodeId, message: Message) -> Option<Message> {
         let message = self.with_kept_blocks(message);
         if self.waiting.is_empty() && batch_to_pack(&message).is_none() {
@@ -35,12 +38,12 @@ impl Packing {
         None
     }
 
-    /// The next message that need not wait any longer.
+    /// Removes and returns the next message that is ready to send.
     pub(crate) fn pop(&mut self) -> Option<(NodeId, Message)> {
         self.waiting.pop_front_if(|(_, message)| batch_to_pack(message).is_none())
     }
 
-    /// The batch that the first message waits for.
+    /// Returns the batch that must be packed before the first queued message can be sent.
     pub(crate) fn next_batch(&self) -> Option<&RecordBatch> {
         batch_to_pack(&self.waiting.front()?.1)
     }

@@ -1,6 +1,7 @@
-//! A node's side: each shard has a socket, on which it is dialled by writers and peers, and dials its peers.
+//! The storage node's side of the transport. Each shard has a socket, on which it accepts connections from writers and
+//! peers, and connects to its peers.
 //!
-//! All of it runs on the shard's thread, before and after each of the shard's turns.
+//! All of this runs on the shard's thread, before and after each iteration of the shard's event loop.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,9 +28,9 @@ use crate::tls::{Identity, MemberName};
 
 /// The network is polled at least this often.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Pages that may be being read for one lane of a member.
+/// The maximum number of pages in outstanding reads on one lane of a member's connection.
 const MAX_READ_PAGES: u32 = 1024;
-/// How much is read of a stream before it is looked whether there is room for more.
+/// The number of bytes read from a stream before checking again whether there is capacity for more.
 const READ_BYTES: usize = 16 << 10;
 
 /// A node's sockets, while its shards are being started.
@@ -43,10 +44,10 @@ pub struct NodeServer {
 }
 
 impl NodeServer {
-    /// The first shard will listen at `listen`, the others on free ports of the same interface.
+    /// Creates the server. The first shard will listen on `listen`, and the others on free ports of the same interface.
     ///
     /// # Errors
-    /// When the system has no thread or random number to give.
+    /// Fails if the system cannot provide a thread or a random number.
     pub fn new(
         identity: Identity,
         listen: SocketAddr,
@@ -65,10 +66,11 @@ impl NodeServer {
         })
     }
 
-    /// Opens the next shard's socket. The result is to be called on that shard's thread, and serves while the shard runs.
+    /// Opens the next shard's socket. The returned closure must be called on that shard's thread, and its result serves
+    /// the socket while the shard runs.
     ///
     /// # Errors
-    /// When the address is taken, or the identity does not serve.
+    /// Fails if the address is in use, or the TLS identity is unusable.
     pub fn add_shard(
         &mut self,
         shard: ShardHandle,
@@ -97,7 +99,7 @@ impl NodeServer {
         })
     }
 
-    /// What others have to know to reach the shards.
+    /// Returns the address that other members need in order to reach the shards.
     pub fn into_address(self, placement: Placement) -> NodeAddress {
         NodeAddress { incarnation: self.incarnation, placement, shards: self.shards }
     }
@@ -120,13 +122,13 @@ struct Network {
     messages: Vec<Message>,
 }
 
-/// The other end of an open connection.
+/// The remote member of an open connection.
 struct Member {
     name: MemberName,
-    /// This node dialled it, to ask for what it lacks.
+    /// Whether this node initiated the connection, in order to request data that it is missing.
     is_asked: bool,
     inbound: Arc<Inbound>,
-    /// Page reads that were not answered yet, with the lane and the number of pages of each.
+    /// The outstanding page reads, each with its lane and number of pages.
     reading: BTreeMap<RequestId, (Lane, u32)>,
     reading_pages: [u32; Lane::ALL.len()],
 }
@@ -136,13 +138,13 @@ impl Outbound for ShardServer {
         let network = &mut *self.0.borrow_mut();
         let (Some(member), Some(link)) = (network.members.get_mut(&to), network.endpoint.links.get_mut(to))
         else {
-            // It has gone. Whoever it was asks again.
+            // The connection is gone. The requester will retry.
             return messages.clear();
         };
         let has_ack = messages.iter().any(|message| matches!(message, Message::AppendAck(_)));
         messages.drain(..).for_each(|answer| link.send(member.lane_of(&answer), &answer));
         if has_ack {
-            // A commit does not wait for the rest of the shard's turn.
+            // Send acknowledgements now, so that a commit does not wait for the rest of the shard's iteration.
             network.transmit();
         }
     }
@@ -154,7 +156,7 @@ impl Outbound for ShardServer {
     fn peer(&self, node: NodeId, pg: PgId) -> Option<Origin> {
         let peers = &mut self.0.borrow_mut().peers;
         if peers.iter().all(|peer| peer.node != node) {
-            // It has joined the cluster since this node started.
+            // The peer has joined the cluster since this node started.
             peers.push(Dialler::new(node));
         }
         peers.iter().find(|peer| peer.node == node)?.link_for(pg)
@@ -182,7 +184,7 @@ impl Outbound for ShardServer {
         let network = &mut *self.0.borrow_mut();
         let deadline = network.transmit();
         network.watch.arm(context, deadline);
-        // The turn may have made room for what was left on a stream.
+        // This iteration may have freed capacity for data that was left unread on a stream.
         let Network { members, endpoint, .. } = network;
         let is_left = |(origin, link): (Origin, &Link)| {
             let mut readable = Lane::ALL.into_iter().filter(|lane| link.is_readable(*lane));
@@ -195,7 +197,7 @@ impl Outbound for ShardServer {
 }
 
 impl Network {
-    /// Sends what is due; returns when there will be more to do.
+    /// Sends the datagrams that are ready, and returns the time of the next deadline.
     fn transmit(&mut self) -> Instant {
         let latest = self.peers.iter().filter_map(Dialler::deadline).fold(self.poll_at, Instant::min);
         let deadline = self.endpoint.transmit(&self.socket, &mut self.outgoing, latest);
@@ -237,7 +239,7 @@ impl Network {
             .for_each(|peer| peer.look(&mut self.endpoint, &self.resolver, now));
     }
 
-    /// Gives the shard the messages that it has room for.
+    /// Passes received messages to the shard, as far as it has capacity.
     fn hand_in(&mut self) {
         let is_readable = |link: &Link| Lane::ALL.into_iter().any(|lane| link.is_readable(lane));
         for (origin, link) in self.endpoint.links.active_mut().filter(|(_, link)| is_readable(link)) {
@@ -282,7 +284,7 @@ impl Member {
             Message::ReadRange(range) => {
                 self.begin_read(lane, range.first.request, range.wanted.count_ones())
             }
-            // What a fill is answered with says nothing to a peer.
+            // Responses to a fill are of no use to a peer, so drop them.
             message => !matches!(message, Message::AppendAck(_) | Message::Refused(_)),
         });
         match lane {
@@ -295,7 +297,7 @@ impl Member {
         }
     }
 
-    /// Returns whether the request is new.
+    /// Registers an outstanding read. Returns whether the request is new.
     fn begin_read(&mut self, lane: Lane, request: RequestId, pages: u32) -> bool {
         let is_new = !self.reading.contains_key(&request);
         if is_new {
@@ -305,7 +307,7 @@ impl Member {
         is_new
     }
 
-    /// An answer goes on the stream of its question.
+    /// Returns the lane for a response, which is the lane that its request arrived on.
     fn lane_of(&mut self, answer: &Message) -> Lane {
         let request = match answer {
             Message::PageReply(reply) => reply.request,
@@ -319,21 +321,22 @@ impl Member {
     }
 }
 
-/// Whether the other end did something wrong, rather than go away.
+/// Whether the connection ended because the peer misbehaved, rather than just disconnecting.
 fn is_misconduct(ended: &LinkError) -> bool {
     use LinkError::{Connection, Decode, Rules, Stranger};
     matches!(ended, Stranger(_) | Rules(_) | Decode(_) | Connection(ConnectionError::TransportError(_)))
 }
 
-/// Only the writer's certificate may change anything; peers may only ask for what they lack. Whether a
-/// writer is still *the* writer is decided by its epoch.
+/// Whether a member may send this message on this lane. Only a holder of the writer's certificate may change anything;
+/// peers may only request data that they are missing. Whether a writer is still the current one is decided by its
+/// epoch.
 fn may_say(member: MemberName, lane: Lane, message: &Message) -> bool {
     match (member, lane) {
         (MemberName::Writer, Lane::Reads) => matches!(message, Message::ReadPage(_) | Message::ReadRange(_)),
         (MemberName::Writer, Lane::Ranges) => matches!(message, Message::ReadRange(_)),
         (MemberName::Writer, Lane::Changes) => match message {
             Message::Fill(fill) => fill.source == FillSource::Recovery,
-            // A recovery passes on what one node asks another, and what that one answers.
+            // During recovery, the writer relays one node's request to another, and relays the response back.
             Message::AskImages(ask) => ask.source == FillSource::Recovery,
             Message::Images(images) => images.source == FillSource::Recovery,
             Message::Append(_)

@@ -10,14 +10,15 @@ use quinn_udp::{EcnCodepoint, RecvMeta, UdpSocketState};
 
 use crate::error::QuicError;
 
-/// The most bytes that one call sends or receives for one peer, however they are cut into datagrams.
+/// The most bytes that one system call sends or receives for one peer, however they are split into datagrams.
 pub(crate) const MAX_CALL_BYTES: usize = 65_000;
 const SLOT_BYTES: usize = 1 << 16;
-/// Datagrams, or runs of them, that one call receives.
+/// The number of datagrams, or offloaded groups of datagrams, that one system call receives.
 const SLOTS: usize = 16;
-/// Asked of the kernel for each direction; it grants up to `net.core.rmem_max` and `wmem_max`.
+/// The socket buffer size requested for each direction. The kernel grants up to `net.core.rmem_max` and `wmem_max`.
 const BUFFER_BYTES: usize = 4 << 20;
-/// The kernel takes a killed process's ring down, and with it its socket, a moment after the process has gone.
+/// How long to retry binding a port that is in use. The kernel tears down a killed process's io_uring, and with it the
+/// socket, shortly after the process has exited.
 const PORT_PATIENCE: Duration = Duration::from_millis(500);
 
 pub(crate) struct Socket {
@@ -25,14 +26,14 @@ pub(crate) struct Socket {
     state: UdpSocketState,
 }
 
-/// Datagrams that wait to be sent, and memory for the next ones.
+/// Datagrams queued for sending, and spare buffers for further ones.
 #[derive(Default)]
 pub(crate) struct Outgoing {
     ready: Vec<(Transmit, Vec<u8>)>,
     spare: Vec<Vec<u8>>,
 }
 
-/// Datagrams that were received, and memory for the next ones.
+/// Received datagrams, and the buffer for further ones.
 pub(crate) struct Incoming {
     pub(crate) datagrams: Vec<(RecvMeta, BytesMut)>,
     slots: Vec<u8>,
@@ -45,7 +46,7 @@ impl Default for Incoming {
 }
 
 impl Outgoing {
-    /// Adds what `make` writes, if anything; returns whether it did.
+    /// Queues the datagram that `make` writes, if any. Returns whether it wrote one.
     pub(crate) fn add(&mut self, make: impl FnOnce(&mut Vec<u8>) -> Option<Transmit>) -> bool {
         let mut bytes = self.spare.pop().unwrap_or_default();
         bytes.clear();
@@ -75,7 +76,7 @@ impl Socket {
         Ok(Self { udp, state })
     }
 
-    /// Whether a datagram that is too long is lost rather than fragmented: the search for the MTU needs that.
+    /// Whether oversized datagrams are dropped rather than fragmented, which MTU discovery requires.
     pub(crate) fn can_probe_mtu(&self) -> bool {
         !self.state.may_fragment()
     }
@@ -85,7 +86,7 @@ impl Socket {
         self.state.max_gso_segments()
     }
 
-    /// Sends everything. What the kernel refuses is lost like any datagram, and QUIC sends it again.
+    /// Sends all queued datagrams. One that the kernel rejects counts as lost, and QUIC retransmits its content.
     pub(crate) fn send(&self, outgoing: &mut Outgoing) {
         for (transmit, bytes) in outgoing.ready.drain(..) {
             let datagrams = quinn_udp::Transmit {
@@ -101,7 +102,8 @@ impl Socket {
         outgoing.spare.truncate(SLOTS);
     }
 
-    /// Receives what one call gives. Errors tell of earlier datagrams, whose loss QUIC finds by itself.
+    /// Receives the datagrams that one system call returns. Errors are ignored, because they refer to earlier datagrams
+    /// whose loss QUIC detects itself.
     pub(crate) fn receive(&self, incoming: &mut Incoming) {
         let mut slots = incoming.slots.chunks_mut(SLOT_BYTES).map(IoSliceMut::new);
         let mut slots: [IoSliceMut<'_>; SLOTS] =

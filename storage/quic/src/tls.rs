@@ -1,13 +1,13 @@
-//! Who is who: an authority of the cluster's own, a certificate for each member, and mutual TLS 1.3.
+//! Member authentication: the cluster's own certificate authority, a certificate for each member, and mutual TLS 1.3.
 //!
 //! ```text
-//! DIR/ca.pem, ca.key           the authority; its key is needed only to admit further members
-//! DIR/NAME.pem, NAME.key       one member's certificate and key; its name is the certificate's only name
-//! DIR/NAME.copy                ca.pem, NAME.pem and NAME.key once more, with form feeds between them
+//! DIR/ca.pem, ca.key           the authority; its key is needed only to add further members
+//! DIR/NAME.pem, NAME.key       one member's certificate and key; NAME is the certificate's only name
+//! DIR/NAME.copy                a backup of ca.pem, NAME.pem and NAME.key, separated by form feeds
 //! ```
 //!
-//! A member trusts that authority and nobody else. Keys are readable by their owner alone. Signatures show damage;
-//! the three files and their copy are written again from each other.
+//! A member trusts only that authority. Key files are readable only by their owner. Corruption is detected by checking
+//! signatures, and the three files and their backup are then restored from each other.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -29,7 +29,8 @@ use sha2::{Digest, Sha256};
 use crate::admission::{Admitted, fingerprint};
 use crate::error::QuicError;
 
-/// The versions of a connection, newest first. Two members use the first that both have. 3 is release 0.3.0's.
+/// The connection versions as ALPN protocol names, newest first. Two members use the first that both support. Release
+/// 0.3.0 uses version 3.
 const ALPN: [&[u8]; 4] =
     [b"redoubt-storage/6", b"redoubt-storage/5", b"redoubt-storage/4", b"redoubt-storage/3"];
 const AUTHORITY: &str = "ca";
@@ -38,7 +39,7 @@ const SEPARATOR: &str = "\x0c";
 /// A member of a cluster, as its certificate names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MemberName {
-    /// The process with the engine.
+    /// A process that runs the engine.
     Writer,
     /// A storage node.
     Node(NodeId),
@@ -54,7 +55,7 @@ impl fmt::Display for MemberName {
 }
 
 impl MemberName {
-    /// Reads a name as `Display` writes it; nothing when it is no member's.
+    /// Parses a name in the format that `Display` writes. Returns `None` if it is not a member name.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "writer" {
             return Some(Self::Writer);
@@ -65,7 +66,7 @@ impl MemberName {
     }
 }
 
-/// What a member proves itself with.
+/// A member's TLS credentials: its certificate and key, and the authority's certificate.
 #[derive(Debug)]
 pub struct Identity {
     name: MemberName,
@@ -75,10 +76,10 @@ pub struct Identity {
     admitted: Admitted,
 }
 
-/// Makes an authority and a certificate for each member, in a directory that must not hold any.
+/// Creates a certificate authority and a certificate for each member, in a directory that must not contain any yet.
 ///
 /// # Errors
-/// When files exist already or cannot be written.
+/// Fails if the files already exist or cannot be written.
 pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> {
     let key = new_authority_key()?;
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
@@ -86,18 +87,18 @@ pub fn issue(directory: &Path, members: &[MemberName]) -> Result<(), QuicError> 
     issue_under(directory, &key, members)
 }
 
-/// All that an authority is, as PEM.
+/// Generates a private key, in PEM format. The key alone defines a certificate authority.
 ///
 /// # Errors
-/// When the system has no random numbers.
+/// Fails if the system cannot supply random numbers.
 pub fn new_authority_key() -> Result<String, QuicError> {
     Ok(KeyPair::generate().map_err(certificates)?.serialize_pem())
 }
 
-/// As [`issue`], by an authority whose key is kept elsewhere.
+/// Like [`issue`], but with an authority whose key is stored elsewhere.
 ///
 /// # Errors
-/// As there, and when the key is none.
+/// Fails like [`issue`], or if the key is invalid.
 pub fn issue_under(directory: &Path, authority_key: &str, members: &[MemberName]) -> Result<(), QuicError> {
     fs::create_dir_all(directory).map_err(|source| QuicError::File { path: directory.to_owned(), source })?;
     let failure = |error: rcgen::Error| QuicError::Certificates(error.to_string());
@@ -136,7 +137,7 @@ fn file(directory: &Path, name: &str, kind: &str) -> PathBuf {
     directory.join(format!("{name}.{kind}"))
 }
 
-/// Puts a text in the place of another. A failure is only logged: the other place still has it.
+/// Atomically replaces a file's content. A failure is only logged, because the other copy still has the data.
 fn replace(path: &Path, text: &str) {
     let draft = path.with_added_extension(format!("{:x}", std::process::id()));
     let _left_by_a_crash = fs::remove_file(&draft);
@@ -151,7 +152,7 @@ impl Identity {
     /// Reads a member's certificate and key, and the authority's certificate.
     ///
     /// # Errors
-    /// When one of them is missing or damaged, and so is their copy.
+    /// Fails if one of them is missing or corrupt, and so is the backup copy.
     pub fn load(directory: &Path, name: MemberName) -> Result<Self, QuicError> {
         let own = |kind| file(directory, &name.to_string(), kind);
         let read = |path: &PathBuf| fs::read_to_string(path).unwrap_or_default();
@@ -178,7 +179,7 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Only if the authority has signed the certificate for this member, and the key belongs to it.
+    /// Parses an identity. Fails unless the authority signed the certificate for this member and the key matches it.
     fn parse(joined: &str, name: MemberName) -> Result<Self, Box<dyn std::error::Error>> {
         let mut texts = joined.split(SEPARATOR);
         let mut next = || texts.next().unwrap_or_default().as_bytes();
@@ -201,17 +202,17 @@ impl Identity {
         WebPkiClientVerifier::builder_with_provider(self.roots()?, provider()).build().map_err(certificates)
     }
 
-    /// Whose it is.
+    /// Returns the member's name.
     pub fn name(&self) -> MemberName {
         self.name
     }
 
-    /// Makes this member talk only to those on a list.
+    /// Restricts this member to communicating with the members on an allowlist.
     pub fn admitting(self, admitted: Admitted) -> Self {
         Self { admitted, ..self }
     }
 
-    /// That list. Connections over TCP have to be checked against it by their owner.
+    /// Returns the allowlist. Code that opens TCP connections must check them against it itself.
     pub fn admitted(&self) -> &Admitted {
         &self.admitted
     }
@@ -236,15 +237,15 @@ impl Identity {
         Ok(Arc::new(roots))
     }
 
-    /// How this member dials others.
+    /// Returns the QUIC configuration for outgoing connections.
     pub(crate) fn client_config(&self) -> Result<QuicClientConfig, QuicError> {
         self.tls_client_config()?.try_into().map_err(certificates)
     }
 
-    /// The same over TCP.
+    /// Returns the TLS configuration for outgoing connections, which also works over TCP.
     ///
     /// # Errors
-    /// When its certificate or key does not serve.
+    /// Fails if the certificate or key is unusable.
     pub fn tls_client_config(&self) -> Result<rustls::ClientConfig, QuicError> {
         let mut config = rustls::ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -256,15 +257,15 @@ impl Identity {
         Ok(config)
     }
 
-    /// How this member is dialled: by members of the cluster only.
+    /// Returns the QUIC configuration for incoming connections, which accepts only cluster members.
     pub(crate) fn server_config(&self) -> Result<QuicServerConfig, QuicError> {
         self.tls_server_config()?.try_into().map_err(certificates)
     }
 
-    /// The same over TCP.
+    /// Returns the TLS configuration for incoming connections, which also works over TCP.
     ///
     /// # Errors
-    /// When its certificate or key does not serve.
+    /// Fails if the certificate or key is unusable.
     pub fn tls_server_config(&self) -> Result<rustls::ServerConfig, QuicError> {
         let mut config = rustls::ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -273,19 +274,19 @@ impl Identity {
             .with_single_cert(vec![self.certificate.clone()], self.key.clone_key())
             .map_err(certificates)?;
         config.alpn_protocols = ALPN.map(<[u8]>::to_vec).to_vec();
-        // Nothing is sent before the handshake is complete: an append that is replayed would be one too many.
+        // Disable 0-RTT data, because it can be replayed, which would duplicate an append.
         config.max_early_data_size = 0;
         Ok(config)
     }
 }
 
-/// The certificates with which a connection was opened.
+/// Returns the certificate chain that the peer presented.
 pub(crate) fn peer_chain(connection: &quinn_proto::Connection) -> Vec<CertificateDer<'static>> {
     let identity = connection.crypto_session().peer_identity();
     identity.and_then(|identity| identity.downcast().ok()).map_or_else(Vec::new, |chain| *chain)
 }
 
-/// The newest version that both ends of a connection have.
+/// Returns the newest connection version that both ends support.
 pub(crate) fn agreed_version(connection: &quinn_proto::Connection) -> u8 {
     let agreed = connection.crypto_session().handshake_data();
     let agreed =
@@ -293,7 +294,7 @@ pub(crate) fn agreed_version(connection: &quinn_proto::Connection) -> u8 {
     agreed.and_then(|agreed| agreed.protocol?.last()?.checked_sub(b'0')).unwrap_or(0)
 }
 
-/// Whether a chain that has been verified is that of this member.
+/// Whether a verified certificate chain belongs to this member.
 pub fn names(chain: &[CertificateDer<'_>], name: MemberName) -> bool {
     let Some(certificate) = chain.first() else { return false };
     let text = name.to_string();
@@ -323,7 +324,7 @@ mod tests {
         issue(home.path(), &[MemberName::Writer]).expect("issued");
         let load = || Identity::load(home.path(), MemberName::Writer).map(drop);
         let read = |name: &str| fs::read(home.path().join(name)).expect(name);
-        // In a key or a signature, and still Base64.
+        // Damages a key or a signature while keeping the file valid Base64.
         let damage = |name: &str, at: usize| {
             let mut bytes = read(name);
             bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };

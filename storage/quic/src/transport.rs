@@ -1,8 +1,8 @@
-//! The writer's side: one socket, and a connection to each shard of each node.
+//! The writer's side of the transport: one socket, with a connection to each shard of each node.
 //!
-//! Whoever has something to send makes the datagrams and sends them on its own thread. One thread receives, keeps the
-//! timers and dials, and another packs long batches. The lock on the connections comes before the volume's, and is not held
-//! during a system call or while a batch is packed.
+//! A thread that has something to send builds and sends the datagrams itself. One background thread receives, runs
+//! timers and connects, and another packs large batches. The lock on the connections is taken before the volume's lock,
+//! and is not held during a system call or while a batch is packed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -30,31 +30,32 @@ use crate::packing::Packing;
 use crate::socket::{Incoming, Outgoing, Socket};
 use crate::tls::Identity;
 
-/// The most records fetched at once, every copy counted.
+/// The maximum number of record bytes fetched from the volume at once, counting every copy.
 const LOAD_BYTES: usize = 4 << 20;
-/// Whoever fetches records packs up to so many bytes of them, which takes about as long as waking the packing thread.
+/// The thread that fetches records packs up to this many bytes itself, which takes about as long as waking the packing
+/// thread.
 const INLINE_PACK_BYTES: usize = 32 << 10;
-/// Messages that may wait for a connection to one node.
+/// The maximum number of messages queued for one node while it is not connected.
 const MAX_WAITING: usize = 16 * 1024;
-/// How often positions that moved are announced, and the fencing of this writer is looked for.
+/// How often changed positions are announced, and the writer checks whether it has been fenced.
 const TICK: Duration = Duration::from_millis(250);
-/// Every so many ticks whatever made no progress is sent again.
+/// The number of ticks after which requests that have made no progress are resent.
 const TICKS_PER_RESEND: u32 = 4;
-/// How often segments outside the leading quorum get their records: also the most that a slow or dead leader adds to
-/// a commit.
+/// How often records are sent to the segments outside the leading quorum. This is also the most that a slow or dead
+/// leading segment can add to a commit's latency.
 const TRAIL: Duration = Duration::from_millis(10);
-/// Nodes whose round trip takes less get one batch at a time.
+/// The round-trip time from which a node counts as distant. Nearer nodes get one batch at a time.
 const DISTANT: Duration = Duration::from_micros(400);
-/// Distant ones get at most one batch in this time on average, which is about a flush,
+/// Distant nodes get on average at most one batch per this interval, which is about the duration of a flush.
 const BATCH_INTERVAL: Duration = Duration::from_micros(125);
-/// and so many in a round trip.
+/// The maximum number of batches sent to a distant node per round trip.
 const MAX_BATCHES: usize = 16;
 
 thread_local! {
     static OUTGOING: RefCell<Outgoing> = RefCell::default();
 }
 
-/// See the module.
+/// The writer's QUIC transport to the storage nodes.
 pub struct QuicTransport {
     shared: Arc<Shared>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -67,7 +68,7 @@ struct Shared {
     /// Wakes the packing thread.
     packing_wanted: Condvar,
     thread: AtomicWaker,
-    /// How many batches a group may have under way.
+    /// The number of batches that a protection group may have in flight.
     batches: AtomicUsize,
     is_rung: AtomicBool,
     is_stopped: AtomicBool,
@@ -75,25 +76,26 @@ struct Shared {
 
 struct Connections {
     endpoint: Endpoint,
-    /// Each with the messages that wait for it to be connected.
+    /// The nodes, each with the messages queued until it is connected.
     nodes: Vec<(Dialler, Vec<Message>)>,
-    /// When the trailing segments are next, unless they have been sent everything.
+    /// When records are next sent to the trailing segments, or `None` if they have been sent everything.
     trail_at: Option<Instant>,
-    /// When the thread wakes by itself; nothing while it is awake.
+    /// When the receive thread's timer wakes it, or `None` while it is awake.
     wake_at: Option<Instant>,
     loaded: Vec<(NodeId, Message)>,
-    /// The fetches that are due. They wait while a batch has to be packed, so that the volume's batches fill meanwhile.
+    /// The pending fetches from the volume. They are deferred while a batch needs packing, so that the volume's batches
+    /// fill up meanwhile.
     due: VecDeque<Pace>,
     packing: Packing,
-    /// Absent while a thread packs with it.
+    /// The packer, or `None` while a thread is using it.
     packer: Option<Packer>,
 }
 
 impl QuicTransport {
-    /// Begins to dial the nodes.
+    /// Starts the transport and begins connecting to the nodes.
     ///
     /// # Errors
-    /// When the identity does not serve, or there are no sockets or threads.
+    /// Fails if the TLS identity is unusable, or a socket or thread cannot be created.
     pub fn start(
         identity: &Identity,
         nodes: &[NodeId],
@@ -146,11 +148,11 @@ impl QuicTransport {
             .any(|(dialler, _)| dialler.node == node && dialler.is_up())
     }
 
-    /// Ends all connections. What waits to be sent is not sent.
+    /// Closes all connections. Queued messages are dropped.
     pub fn stop(&self) {
         self.shared.is_stopped.store(true, Ordering::Release);
         self.shared.thread.wake();
-        // The packing thread looks at the flag under this lock.
+        // The packing thread checks the flag under this lock.
         drop(self.shared.connections.lock());
         self.shared.packing_wanted.notify_one();
         let threads = std::mem::take(&mut *self.threads.lock());
@@ -219,7 +221,7 @@ impl Shared {
         self.thread.wake();
     }
 
-    /// Sends what `queue` adds, and wakes the thread if that has set a timer which it would sleep through.
+    /// Sends the messages that `queue` adds. Wakes the receive thread if that set a timer earlier than its next wakeup.
     fn transmit(&self, pack_bytes: usize, queue: impl FnOnce(&mut MutexGuard<'_, Connections>)) {
         OUTGOING.with_borrow_mut(|outgoing| {
             let mut connections = self.connections.lock();
@@ -236,7 +238,8 @@ impl Shared {
         });
     }
 
-    /// Does the fetches that are due, and packs up to `pack_bytes`. The thread that packs the rest goes on from there.
+    /// Runs the pending fetches, and packs up to `pack_bytes`. If more needs packing, the packing thread continues from
+    /// there.
     fn fetch_and_pack(&self, connections: &mut MutexGuard<'_, Connections>, mut pack_bytes: usize) {
         while connections.packer.is_some() {
             if let Some(batch) = connections.packing.next_batch() {
@@ -254,7 +257,7 @@ impl Shared {
         }
     }
 
-    /// Fetches batches for the connections that have room.
+    /// Fetches batches from the volume for the connections that are not blocked.
     fn fetch(&self, connections: &mut Connections, pace: Pace) {
         let mut loaded = std::mem::take(&mut connections.loaded);
         let Connections { nodes, endpoint, .. } = &*connections;
@@ -277,7 +280,7 @@ impl Shared {
         connections.loaded = loaded;
     }
 
-    /// The packing thread. It sends each batch before it packs the next.
+    /// The packing thread's main loop. It sends each batch before it packs the next.
     fn run_packing(&self) {
         let is_stopped = || self.is_stopped.load(Ordering::Acquire);
         while !is_stopped() {
@@ -289,7 +292,8 @@ impl Shared {
     }
 }
 
-/// Packs the batch that messages wait for, unless another thread does, and queues them. The lock is released meanwhile.
+/// Packs the batch that queued messages are waiting for, unless another thread is doing so, and then queues them for
+/// sending. The lock is released while packing.
 fn pack_next(connections: &mut MutexGuard<'_, Connections>) {
     let Some(batch) = connections.packing.next_batch().cloned() else { return };
     let Some(mut packer) = connections.packer.take() else { return };
@@ -309,7 +313,7 @@ impl Connections {
         }
     }
 
-    /// Reads overtake batches that are being packed.
+    /// Queues a message for a node. Reads overtake batches that are being packed.
     fn queue(&mut self, node: NodeId, message: Message) {
         if matches!(message, Message::ReadPage(_) | Message::ReadRange(_)) {
             self.queue_packed(node, message);
@@ -320,21 +324,22 @@ impl Connections {
 
     fn queue_packed(&mut self, node: NodeId, message: Message) {
         let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.node == node) else {
-            // It has joined the cluster since this transport started.
+            // The node has joined the cluster since this transport started.
             return self.nodes.push((Dialler::new(node), vec![message]));
         };
         let link = dialler.link_for(message.address().pg).and_then(|link| self.endpoint.links.get_mut(link));
         match (link, &message) {
             (Some(link), Message::ReadPage(_)) => link.send(Lane::Reads, &message),
-            // An older node would end the connection.
+            // Drop the request, because an older node would close the connection on it.
             (Some(link), Message::ReadRange(range))
                 if range.form != redoubt_protocol::RangeForm::Pages && !link.reports_copies => {}
             (Some(link), Message::ReadRange(_)) => link.send(link.lane_for_ranges, &message),
             (Some(link), _) => link.send(Lane::Changes, &message),
-            // Asked elsewhere, or again; by the time there is a connection nobody waits for the answer.
+            // Drop the request. It is retried, here or on another node, and by the time there is a connection nothing
+            // would be waiting for the response.
             (None, Message::ReadPage(_) | Message::ReadRange(_) | Message::AskStatus(_)) => {}
             (None, _) if waiting.len() < MAX_WAITING => waiting.push(message),
-            // Lost, as it would be on a network that is overloaded.
+            // Drop the message, as an overloaded network would.
             (None, _) => {}
         }
     }
@@ -347,7 +352,8 @@ impl Connections {
             .for_each(|(_, link)| link.write());
     }
 
-    /// How many batches fill the round trip to a majority of the nodes. Over loopback that time is only processors'.
+    /// Returns the number of batches needed to fill the round trip to a majority of the nodes. Loopback connections are
+    /// ignored, because their round trip is only CPU time.
     fn batches_per_round_trip(&self) -> usize {
         let connections =
             self.endpoint.links.all().filter(|link| link.is_open()).map(|link| &link.connection);
@@ -362,13 +368,13 @@ impl Connections {
         self.endpoint.links.active().filter(|(_, link)| link.is_blocked(Lane::Changes)).count()
     }
 
-    /// Makes the datagrams that are due; returns when there will be more to do, if that is before `latest`.
+    /// Produces the datagrams that are ready to send. Returns the time of the next deadline, at most `latest`.
     fn transmit(&mut self, socket: &Socket, outgoing: &mut Outgoing, latest: Instant) -> Instant {
         let timers = self.nodes.iter().filter_map(|(dialler, _)| dialler.deadline()).chain(self.trail_at);
         self.endpoint.transmit(socket, outgoing, timers.fold(latest, Instant::min))
     }
 
-    /// Dials, and tells the volume which nodes came and went.
+    /// Connects to nodes as needed, and notifies the volume of nodes that have connected or disconnected.
     fn keep_connected(&mut self, receiver: &Receiver, resolver: &Resolver, now: Instant) {
         while let Some((link, _, news)) = self.endpoint.next_news() {
             let Some((dialler, waiting)) = self.nodes.iter_mut().find(|(dialler, _)| dialler.owns(link))
@@ -393,7 +399,8 @@ impl Connections {
     }
 }
 
-/// The least round trip is the distance. What the usual one takes longer is spent in queues, where fewer batches do better.
+/// Returns the number of batches to keep in flight on one path. The minimum round-trip time reflects the distance. Any
+/// excess in the smoothed round-trip time is queueing delay, for which fewer batches work better.
 fn batches_for(least_trip: Duration, usual_trip: Duration) -> usize {
     if least_trip < DISTANT {
         return 1;
@@ -402,7 +409,7 @@ fn batches_for(least_trip: Duration, usual_trip: Duration) -> usize {
     ((least_trip.div_duration_f32(BATCH_INTERVAL) * idle_share) as usize).clamp(2, MAX_BATCHES)
 }
 
-/// The thread that receives.
+/// The state of the receive thread.
 struct Listener<'a> {
     shared: &'a Shared,
     resolver: Resolver,
@@ -427,7 +434,8 @@ impl Listener<'_> {
             ticks: 0,
         };
         drive_by_poll(poll_fn(|context| {
-            // What rings while answers are taken in is seen by `send`, and needs no further turn.
+            // A notification that arrives while responses are processed is seen by `send`, and needs no further
+            // iteration.
             shared.thread.take();
             listener.receive(context);
             shared.thread.register(context.waker());
@@ -486,7 +494,8 @@ impl Listener<'_> {
     }
 }
 
-/// What a node may say to a writer: answers, and to a recovery what it is to pass on to another segment.
+/// Whether a node may send this message to a writer. Allowed are responses and, during recovery, messages that the
+/// writer relays to another segment.
 fn may_hear(message: &Message) -> bool {
     match message {
         Message::AskImages(ask) => ask.source == FillSource::Recovery,

@@ -1,4 +1,5 @@
-//! A certificate's extensions for `sslinfo`: the usual ones in OpenSSL's words, others by number and in hexadecimal.
+//! Describes a certificate's extensions for `sslinfo`. Common ones use OpenSSL's wording, and others are shown by OID
+//! with a hexadecimal value.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use x509_cert::der::Decode;
@@ -9,7 +10,7 @@ use x509_cert::ext::pkix::{
     SubjectKeyIdentifier,
 };
 
-/// In the order of their bits.
+/// The names of the key usages, in bit order.
 const KEY_USAGES: [&str; 9] = [
     "Digital Signature",
     "Non Repudiation",
@@ -22,7 +23,7 @@ const KEY_USAGES: [&str; 9] = [
     "Decipher Only",
 ];
 
-/// Name, value, and whether it is critical.
+/// Returns each extension's name, value, and whether it is critical.
 pub(crate) fn extensions(certificate: &[u8]) -> Vec<(String, String, bool)> {
     let Some(parsed) = super::parse(certificate) else { return Vec::new() };
     let row = |Extension { extn_id, critical, extn_value }: &Extension| {

@@ -1,4 +1,4 @@
-//! A connection's last steps on an instance that steps down, or when it is drained.
+//! The final steps of a connection when its instance steps down or the connection is drained.
 
 use super::Connection;
 use crate::handover::{Luggage, Ticket, Transport, switchover_error};
@@ -6,11 +6,12 @@ use redoubt_error::{PgError, code};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
-/// How long a drained connection still takes bytes. Refusing them would reset it, and routers would drop its last answers.
+/// How long a drained connection keeps reading input. Closing it with unread input would reset it, and routers would
+/// drop its last responses.
 const LINGER: Duration = Duration::from_secs(5);
 
 impl<S: Transport> Connection<S> {
-    /// Tells the client that nothing after its last transaction was carried out.
+    /// Closes a drained connection, telling the client that nothing after its last transaction was executed.
     async fn end_drained(mut self) {
         let error = PgError::new(code::ADMIN_SHUTDOWN, "terminating connection because a server is stopping")
             .detail("The session was between transactions.");
@@ -26,7 +27,7 @@ impl<S: Transport> Connection<S> {
         let _closed_here = tokio::time::timeout(LINGER, closed).await;
     }
 
-    /// Leaves for the next instance, or tells the client that it cannot.
+    /// Hands the connection over to the next instance, or tells the client why that is not possible.
     pub(super) async fn leave(mut self) {
         if self.ticket.is_drained() {
             return self.end_drained().await;
@@ -46,22 +47,23 @@ impl<S: Transport> Connection<S> {
             None => Ok(()),
         };
         let is_ready = notified.is_ok() && self.flush().await.is_ok() && self.session.pack_locks(&mut moved);
-        // Every field is named, so that a new one needs a decision: see `engine/session/src/moving.rs`.
+        // Every field is listed, so that adding one forces a decision on how it moves. See
+        // `engine/session/src/moving.rs`.
         let Connection {
             output,
             session,
             ticket,
             instance: _,
-            // It has been checked above.
+            // This was checked above.
             movable: _,
-            // A connection that skips to a Sync does not stop.
+            // A connection that is skipping to a Sync does not stop for a handover.
             skip_to_sync: _,
-            // It only delays answers, and all have been written.
+            // This only delays responses, and all of them have been written.
             is_mid_pipeline: _,
         } = self;
         session.log_disconnection();
         drop(session);
-        // The stream is used up here, so this process cannot encrypt another record.
+        // The stream is consumed here, so this process cannot encrypt another record.
         let (outgoing, incoming) = output.into_parts();
         let detached = if is_ready { incoming.half.unsplit(outgoing.half).detach().ok() } else { None };
         let (input, routers) = (incoming.bytes.into(), ticket.routers());
@@ -81,7 +83,8 @@ impl<S: Transport> Connection<S> {
         self.ticket
     }
 
-    /// Prepares a connection that has moved here. Notifications may have been queued for it before it could be woken.
+    /// Prepares a connection that was handed over to this instance. Notifications may have been queued for it before it
+    /// could be woken.
     pub(crate) fn resume(&mut self) {
         self.connect_notices();
         self.output.input().woken.raise();

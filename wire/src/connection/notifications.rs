@@ -1,4 +1,5 @@
-//! Writing notifications to a listener in batches. What its client has not taken stays in the server's queue.
+//! Sends notifications to a listening client in batches. Those that the client has not accepted yet stay in the
+//! server's queue.
 
 use super::{Connection, KEEP_BYTES};
 use crate::handover::Transport;
@@ -14,7 +15,8 @@ impl<S: Transport> Connection<S> {
         Ok(())
     }
 
-    /// Adds them to a statement's answer. Many leave early, as the rows of a long result do.
+    /// Appends the notifications before `end` to a statement's response. If there are many, they are sent early, like
+    /// the rows of a long result.
     #[cold]
     pub(super) fn append_notifications(&mut self, end: QueuePosition) -> PgResult<()> {
         while self.session.deliver_notifications(end, &mut self.output) {

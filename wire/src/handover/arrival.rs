@@ -1,4 +1,4 @@
-//! The receiving side of a handover, and the count of what became of each session.
+//! The receiving side of a handover, and the report on each session's outcome.
 
 use parking_lot::{Condvar, Mutex};
 use redoubt_error::{PgError, PgResult, code};
@@ -8,36 +8,36 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A report names so many sessions for each reason. The log has all.
+/// The maximum number of sessions that a report names for each reason. The log names all of them.
 const NAMES_PER_REASON: usize = 10;
 
-/// What became of the sessions of an instance that has stepped down.
+/// The outcomes of the sessions of an instance that has stepped down.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct MoveReport {
-    /// How many the next instance has continued.
+    /// The number of sessions that the next instance resumed.
     pub moved: usize,
-    /// The others, by reason.
+    /// The sessions that ended instead, by reason.
     pub ended: BTreeMap<String, EndedSessions>,
 }
 
 /// Sessions that have ended for one reason.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct EndedSessions {
-    /// How many.
+    /// The number of sessions.
     pub count: usize,
-    /// Process id, application and address of the first few.
+    /// The process ID, application and address of the first few sessions.
     pub names: Vec<String>,
 }
 
-/// What the next instance has to know before it runs a statement. It holds no secret.
+/// The information about a handover that the next instance needs before it runs any statement. It contains no secrets.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Drawn for each handover.
+    /// A random ID of the handover.
     pub(super) number: u64,
-    /// How many sessions are on their way, and how many of those hold advisory locks.
+    /// The number of sessions in transit. `lock_holders` is how many of them hold advisory locks.
     pub(super) sessions: usize,
     pub(super) lock_holders: usize,
-    /// How many of them listen. Release 0.5.0 does not say.
+    /// How many of the sessions LISTEN on a channel. Release 0.5.0 does not send this.
     pub(super) listeners: Option<usize>,
     pub(super) report: MoveReport,
 }
@@ -48,8 +48,8 @@ impl Manifest {
     }
 }
 
-/// Advisory locks are frozen while the expected manifest has lock holders left, and notifications are retained while it has
-/// listeners left.
+/// The state of an incoming handover. Advisory locks stay frozen while the expected manifest has lock holders
+/// outstanding, and notifications are retained while it has listeners outstanding.
 #[derive(Default)]
 pub(crate) struct Arrival {
     expected: Mutex<Option<Manifest>>,
@@ -66,7 +66,7 @@ impl MoveReport {
 }
 
 impl Arrival {
-    /// Replaces the manifest before, whose remaining lock holders and listeners are refused.
+    /// Sets the expected manifest. Lock holders and listeners of the previous manifest that arrive later are rejected.
     pub(crate) fn expect(&self, instance: &Instance, manifest: Option<Manifest>) {
         let mut expected = self.expected.lock();
         match &manifest {
@@ -78,7 +78,7 @@ impl Arrival {
             Some(manifest) if manifest.awaits_listeners() => instance.retain_notifications(),
             _ => instance.release_notifications(),
         }
-        // A server without a router would count from 1 again.
+        // Without this, a server that has no router would number its process IDs from 1 again.
         if let Some(Manifest { number, sessions: 1.., .. }) = &manifest {
             instance.choose_process_ids(*number);
         }
@@ -86,7 +86,8 @@ impl Arrival {
         self.changed.notify_all();
     }
 
-    /// Continues and counts a session. One that has locks or listens needs its own manifest to be still expected.
+    /// Resumes a session and counts it in the report. A session that holds locks or listens is accepted only while its
+    /// own manifest is still expected.
     pub(crate) fn admit(
         &self,
         instance: &Arc<Instance>,
@@ -94,7 +95,8 @@ impl Arrival {
         moved: MovedSession,
     ) -> PgResult<Session> {
         let (name, holds_locks, listens) = (moved.name().to_owned(), moved.holds_locks(), moved.listens());
-        // Not under the mutex: a login can wait for a transaction that waits for the thaw.
+        // Resume outside the mutex, because a login can wait for a transaction that is waiting for advisory locks to be
+        // unfrozen.
         let session = Session::resume(instance, moved);
         let mut expected = self.expected.lock();
         let manifest = expected.as_mut().filter(|manifest| Some(manifest.number) == number);
@@ -127,7 +129,8 @@ impl Arrival {
         session
     }
 
-    /// Waits until all have arrived, or none has for `patience`. Nothing if the manifest has been replaced.
+    /// Waits until all sessions have arrived, or none has arrived for `timeout`. Returns `None` if the manifest has
+    /// been replaced.
     pub(crate) fn finish(
         &self,
         instance: &Instance,

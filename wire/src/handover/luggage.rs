@@ -1,4 +1,5 @@
-//! The description of a connection that moves. It may hold keys of TLS: it stays in memory, and no part of it is logged.
+//! The serialized state of a connection that is handed over. It may contain TLS keys, so it stays in memory and no part
+//! of it is logged.
 
 use crate::SecretBytes;
 use crate::tls::MovedTls;
@@ -7,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 
-/// Begins a description with TLS or advisory locks. Release 0.4.0 ignores fields that it does not know, and would go on in
-/// the clear or without the locks. This byte is no JSON, so it closes the connection instead.
+/// The prefix of a serialized connection that has TLS or advisory locks. Release 0.4.0 ignores unknown fields, and
+/// would continue without encryption or without the locks. This byte is not valid JSON, so that release closes the
+/// connection instead.
 const NEEDS_ALL_FIELDS: &[u8] = b"!";
 
 #[derive(Serialize, Deserialize)]
@@ -16,18 +18,18 @@ pub(crate) struct Luggage {
     #[serde(flatten)]
     pub(crate) session: MovedSession,
     pub(crate) tls: Option<MovedTls>,
-    /// The number of its [`super::Manifest`]. Release 0.4.0 has none.
+    /// The number of the handover's [`super::Manifest`]. Release 0.4.0 does not send it.
     pub(crate) manifest: Option<u64>,
-    /// Those that have carried it so far. Release 0.4.0 names none.
+    /// The routers that have forwarded the connection so far. Release 0.4.0 does not send them.
     #[serde(default)]
     pub(crate) routers: BTreeSet<u16>,
-    /// What the client has sent that was not carried out.
+    /// Input from the client that has not been processed yet.
     #[serde(skip)]
     pub(crate) input: Vec<u8>,
 }
 
 impl Luggage {
-    /// A line of JSON, then the input.
+    /// Encodes the connection as a line of JSON, followed by the unprocessed input.
     pub(super) fn encode(self) -> SecretBytes {
         let mark = if self.tls.is_some() || self.session.holds_locks() { NEEDS_ALL_FIELDS } else { b"" };
         let mut bytes = SecretBytes::from(mark.to_vec());
@@ -40,7 +42,7 @@ impl Luggage {
     pub(crate) fn decode(bytes: &[u8]) -> io::Result<Self> {
         let bytes = bytes.strip_prefix(NEEDS_ALL_FIELDS).unwrap_or(bytes);
         let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(io::ErrorKind::UnexpectedEof)?;
-        // The parser's errors quote values.
+        // Discard the parser's error, because it may quote secret values.
         let line = serde_json::from_slice(&bytes[..end]).map_err(|_| io::ErrorKind::InvalidData)?;
         Ok(Self { input: bytes[end + 1..].to_vec(), ..line })
     }

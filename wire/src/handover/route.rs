@@ -1,18 +1,19 @@
-//! The machines that a connection's bytes pass through. When one of them is about to stop, the connection is drained: it ends
-//! between two transactions.
+//! Tracks the machines that a connection's traffic passes through. When one of them is about to stop, the connection is
+//! drained: it is closed between two transactions.
 
 use super::{Handover, Ticket};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) struct Route {
-    /// The routers that have carried it away from their machines. Each move of the session can add one.
+    /// The routers that have forwarded the connection to another machine. Each move of the session can add one.
     pub(super) routers: BTreeSet<u16>,
     pub(super) is_drained: AtomicBool,
 }
 
 impl Handover {
-    /// Marks the present connections that pass through a router, or all. Returns whether there are any.
+    /// Marks for draining the current connections that pass through `router`, or all connections if it is `None`.
+    /// Returns whether there are any.
     pub(crate) fn drain(&self, router: Option<u16>) -> bool {
         let mut is_any = false;
         for route in self.routes.lock().values() {

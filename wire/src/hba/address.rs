@@ -13,12 +13,12 @@ pub(super) enum AddressMatch {
         address: IpAddr,
         mask: IpAddr,
     },
-    /// A host's name, or after a dot the end of one.
+    /// A host name, or a domain suffix if it begins with a dot.
     Name(String),
 }
 
 impl AddressMatch {
-    /// `next_word` gives the mask of an address that has no prefix length.
+    /// Parses an address field. `next_word` supplies the mask for an address that has no prefix length.
     pub(super) fn parse(
         word: &str,
         next_word: impl FnOnce() -> Result<String, String>,
@@ -41,7 +41,8 @@ impl AddressMatch {
             (_, Ok(address)) => {
                 let mask = next_word()?;
                 let mask: IpAddr = mask.parse().map_err(|_| format!("invalid IP mask \"{mask}\""))?;
-                // PostgreSQL refuses a mask of the other family. Earlier releases took it for its prefix length.
+                // PostgreSQL rejects a mask of the other address family. Earlier releases used its prefix length, so
+                // this does too.
                 let mask = match (address, mask) {
                     (IpAddr::V6(_), IpAddr::V4(mask)) => prefix_mask(address, mask.to_bits().leading_ones()),
                     (IpAddr::V4(_), IpAddr::V6(mask)) => prefix_mask(address, mask.to_bits().leading_ones()),
@@ -63,7 +64,7 @@ impl AddressMatch {
         }
     }
 
-    /// `client_name` keeps the resolver's answer for further rules.
+    /// Whether the client's address matches. `client_name` caches the client's resolved host name for later rules.
     pub(super) fn contains(
         &self,
         client: IpAddr,
@@ -104,7 +105,8 @@ fn is_in_network(client: IpAddr, network: IpAddr, mask: IpAddr) -> bool {
     }
 }
 
-/// The owner of an address chooses its reverse record, so the name counts only if it resolves back to the address.
+/// Returns the client's host name. The owner of an address controls its reverse DNS record, so the name is accepted
+/// only if it resolves back to the address.
 fn confirmed_name(client: IpAddr) -> Option<String> {
     let name = dns_lookup::lookup_addr(&client).ok().filter(|name| name.parse::<IpAddr>().is_err())?;
     let mut addresses = (name.as_str(), 0).to_socket_addrs().ok()?;

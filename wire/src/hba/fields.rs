@@ -3,7 +3,7 @@
 use regex_automata::meta::Regex;
 use std::path::Path;
 
-/// Ends a file that includes itself.
+/// The nesting limit of included files, which stops a file that includes itself.
 pub(crate) const MAX_INCLUDE_DEPTH: u32 = 10;
 
 /// One name or keyword.
@@ -13,11 +13,11 @@ pub(crate) struct Token {
     pub is_quoted: bool,
 }
 
-/// Tokens that commas join. Never empty.
+/// A comma-separated list of tokens. Never empty.
 pub(crate) type Field = Vec<Token>;
 
 impl Token {
-    /// The regular expression behind a leading slash.
+    /// Compiles the token as a regular expression if it begins with a slash.
     pub(crate) fn pattern(&self) -> Result<Option<Regex>, String> {
         let compile =
             |pattern| Regex::new(pattern).map_err(|_| format!("invalid regular expression \"{pattern}\""));

@@ -17,7 +17,8 @@ use tokio_util::codec::FramedRead;
 
 const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
 const NO_ATTRIBUTES: &str = "1.1";
-/// OpenLDAP's variable, by which PostgreSQL is told too.
+/// The environment variable that names the trusted CA certificates. It is OpenLDAP's, and so also applies to
+/// PostgreSQL.
 const AUTHORITIES_VARIABLE: &str = "LDAPTLS_CACERT";
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -30,7 +31,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) async fn connect(host: &str, port: u16, encryption: Encryption) -> Result<Client> {
-        // A firewall's refusal must not pass for the server's.
+        // Wrap the error, so that a firewall's `PermissionDenied` is not mistaken for a rejection by the server.
         let socket = TcpStream::connect((host, port)).await.map_err(Error::other)?;
         socket.set_nodelay(true)?;
         let mut plain = Client::over(socket);
@@ -52,7 +53,7 @@ impl Client {
         }
         let connector = tokio::task::spawn_blocking(connector).await??;
         let name = ServerName::try_from(host.to_owned()).map_err(Error::other)?;
-        // What has arrived before the handshake is dropped with the buffer.
+        // Any data received before the TLS handshake is dropped with the buffer.
         connector.connect(name, plain.stream.into_inner()).await.map(Client::over)
     }
 
@@ -67,7 +68,7 @@ impl Client {
         succeeded(&response.res, &format!("could not bind as \"{name}\""))
     }
 
-    /// The name of the only entry that matches. References to other servers are not followed.
+    /// Returns the name of the only entry that matches. References to other servers are not followed.
     pub(super) async fn find_one(
         &mut self,
         base: &str,
@@ -143,7 +144,8 @@ fn set_last_value(element: &mut StructureTag, value: &[u8]) {
     }
 }
 
-/// The authorities are read for each connection, so that renewed ones count at once.
+/// Builds the TLS connector. The CA certificates are read for each connection, so that renewed ones take effect
+/// immediately.
 fn connector() -> Result<tokio_rustls::TlsConnector> {
     let authorities: Vec<_> = match std::env::var_os(AUTHORITIES_VARIABLE) {
         Some(path) => CertificateDer::pem_file_iter(path)

@@ -1,15 +1,16 @@
-//! Search filters as text (RFC 4515). The parser of `ldap3_proto` knows no escapes, and no `=` or space in a value.
+//! Parses LDAP search filters (RFC 4515). The parser in `ldap3_proto` does not support escapes, or `=` and spaces in a
+//! value.
 //!
-//! The user's name is put into the values of the parsed filter, so it is never read as syntax.
+//! The user's name is substituted into the values of the parsed filter, so it is never interpreted as filter syntax.
 
 use ldap3_proto::proto::{LdapFilter, LdapMatchingRuleAssertion, LdapSubstringFilter};
 
 pub(super) const PLACEHOLDER: &str = "$username";
 const MAX_DEPTH: usize = 32;
 
-/// Nothing if the text is no filter. The outer parentheses may be left out.
+/// Parses a filter, or returns `None` if it is invalid. The outer parentheses are optional.
 pub(super) fn parse(text: &str, user: &str) -> Option<LdapFilter> {
-    // OpenLDAP also takes the escapes of RFC 1960.
+    // OpenLDAP also accepts the escapes of RFC 1960.
     let older_escapes = [(r"\\", r"\5c"), (r"\*", r"\2a"), (r"\(", r"\28"), (r"\)", r"\29")];
     let text = older_escapes.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
     let text = if text.trim_start().starts_with('(') { text } else { format!("({text})") };
@@ -76,7 +77,7 @@ fn value(text: &str, user: &str) -> Option<String> {
     Some(text.split(PLACEHOLDER).map(unescaped).collect::<Option<Vec<_>>>()?.join(user))
 }
 
-/// A backslash and two hexadecimal digits stand for a byte.
+/// Decodes escapes, where a backslash and two hexadecimal digits represent a byte.
 fn unescaped(text: &str) -> Option<String> {
     let mut pieces = text.split('\\');
     let mut bytes = Vec::from(pieces.next()?);

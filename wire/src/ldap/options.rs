@@ -10,11 +10,11 @@ const OF_SIMPLE_BIND: [&str; 2] = ["ldapprefix", "ldapsuffix"];
 const OF_SEARCH: [&str; 5] =
     ["ldapbasedn", "ldapbinddn", "ldapbindpasswd", "ldapsearchattribute", "ldapsearchfilter"];
 
-/// By name. `ldapscope` can only come from a URL.
+/// Option values by name. `ldapscope` can only come from a URL.
 type Options<'a> = BTreeMap<&'a str, String>;
 
 impl Directory {
-    /// Of two options with one name, the later counts.
+    /// Parses a rule's LDAP options. If an option is repeated, the last value is used.
     pub(crate) fn parse(words: &[String]) -> Result<Directory, String> {
         let mut options = Options::new();
         for word in words {
@@ -98,7 +98,8 @@ fn mode(options: &Options<'_>) -> Result<Mode, String> {
     })
 }
 
-/// `scheme://host:port/base?attribute?scope?filter?extensions` (RFC 4516). The scope is `base` by default.
+/// Parses `scheme://host:port/base?attribute?scope?filter?extensions` (RFC 4516) into options. The default scope is
+/// `base`.
 fn of_url(url: &str) -> Option<Options<'static>> {
     let (scheme, rest) = url.split_once("://")?;
     let scheme = scheme.to_ascii_lowercase();
@@ -114,7 +115,7 @@ fn of_url(url: &str) -> Option<Options<'static>> {
         ("ldapscope", Some(next()).filter(|scope| !scope.is_empty()).unwrap_or("base")),
         ("ldapsearchfilter", next()),
     ];
-    // No extension is known. Only those that are marked as critical may not be ignored.
+    // No extension is supported. They are ignored unless they are marked as critical.
     if next().split(',').any(|extension| extension.starts_with('!')) || !next().is_empty() {
         return None;
     }
@@ -123,7 +124,7 @@ fn of_url(url: &str) -> Option<Options<'static>> {
     fields.into_iter().filter(|(_, value)| !value.is_empty()).map(decoded).collect()
 }
 
-/// An IPv6 address with a port is in brackets.
+/// Splits an address into host and port. An IPv6 address with a port must be in brackets.
 fn split_port(address: &str) -> (&str, Option<&str>) {
     match address.rsplit_once(':') {
         Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port)),

@@ -4,20 +4,20 @@
 use ring::aead::{self, Aad, Algorithm, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use rustls::{AlertDescription, CipherSuite, ContentType, SupportedCipherSuite};
 
-/// Type, version and length.
+/// The size of a record header: type, version and length.
 pub(super) const HEADER_BYTES: usize = 5;
-/// TLS 1.2, which the records of TLS 1.3 name too.
+/// The version in a record header: TLS 1.2, which TLS 1.3 records also use.
 const VERSION: [u8; 2] = [3, 3];
 const MAX_PLAINTEXT_BYTES: usize = 1 << 14;
 const TAG_BYTES: usize = 16;
 const SEQUENCE_BYTES: usize = size_of::<u64>();
 
-/// One key of one direction.
+/// The cipher for one direction of a connection, with a single key.
 pub(super) struct Cipher {
     key: LessSafeKey,
     iv: [u8; NONCE_LEN],
     is_tls13: bool,
-    /// How much of its nonce a record carries. Only AES-GCM in TLS 1.2 sends any.
+    /// The number of nonce bytes sent in each record. Only AES-GCM in TLS 1.2 sends any.
     explicit_nonce_bytes: usize,
 }
 
@@ -27,14 +27,14 @@ pub(super) fn record_bytes(header: &[u8; HEADER_BYTES]) -> usize {
 }
 
 impl Cipher {
-    /// Nothing for an unknown suite, or a key of the wrong length.
+    /// Creates a cipher. Returns `None` for an unknown suite, or a key of the wrong length.
     pub(super) fn new(suite: SupportedCipherSuite, key: &[u8], iv: [u8; NONCE_LEN]) -> Option<Self> {
         let (algorithm, explicit_nonce_bytes) = algorithm_of(suite.suite())?;
         let key = LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?);
         Some(Self { key, iv, is_tls13: suite.tls13().is_some(), explicit_nonce_bytes })
     }
 
-    /// Appends a record to `output`. No `sequence` may be used twice.
+    /// Encrypts a record and appends it to `output`. A `sequence` number must never be used twice.
     pub(super) fn seal(&self, sequence: u64, typ: ContentType, payload: &[u8], output: &mut Vec<u8>) {
         let nonce = self.nonce(sequence);
         let explicit_nonce = &nonce[NONCE_LEN - self.explicit_nonce_bytes..];
@@ -57,7 +57,7 @@ impl Cipher {
         output.extend_from_slice(tag.as_ref());
     }
 
-    /// Refuses a record before its body is waited for.
+    /// Validates a record's header, so that a bad record is rejected without waiting for its body.
     pub(super) fn check_header(&self, header: &[u8; HEADER_BYTES]) -> Result<(), AlertDescription> {
         let max_expansion_bytes = if self.is_tls13 { 256 } else { 2048 };
         if self.is_tls13 && ContentType::from(header[0]) != ContentType::ApplicationData {
@@ -103,7 +103,8 @@ impl Cipher {
         Ok((plaintext[end].into(), &plaintext[..end]))
     }
 
-    /// AES-GCM in TLS 1.2 leaves the choice to the sender. This one is rustls's, which has sent the first record with the key.
+    /// Returns the nonce for a record. AES-GCM in TLS 1.2 lets the sender choose it. This uses rustls's scheme, because
+    /// rustls sent the first record under this key.
     fn nonce(&self, sequence: u64) -> [u8; NONCE_LEN] {
         let mut nonce = self.iv;
         for (byte, mask) in nonce[NONCE_LEN - SEQUENCE_BYTES..].iter_mut().zip(sequence.to_be_bytes()) {
@@ -129,7 +130,7 @@ impl Cipher {
     }
 }
 
-/// With the length of the explicit nonce.
+/// Returns the suite's AEAD algorithm and the length of its explicit nonce.
 fn algorithm_of(suite: CipherSuite) -> Option<(&'static Algorithm, usize)> {
     use CipherSuite as C;
     Some(match suite {
@@ -155,8 +156,8 @@ mod tests {
     use rustls::crypto::cipher::OutboundPlainMessage;
     use rustls::crypto::ring::ALL_CIPHER_SUITES;
 
-    /// A newer rustls must not negotiate a suite that is missing here. Release 0.5.0 encrypted with rustls, so a session that
-    /// comes from it must go on with the same nonces.
+    /// A newer rustls must not negotiate a suite that is missing here. Release 0.5.0 encrypted with rustls, so a
+    /// session handed over from it must continue with the same nonces.
     #[test]
     fn every_suite_of_rustls_is_known_and_makes_the_same_records() {
         let (key, iv, sequence) = ([7; 32], *b"twelve bytes", 0x0102_0304_0506);

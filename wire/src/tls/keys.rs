@@ -1,6 +1,6 @@
-//! The keys and counters of a connection after its handshake. HKDF is rustls's.
+//! The keys and sequence numbers of a connection after its handshake. Key derivation uses rustls's HKDF.
 //!
-//! Nothing that holds a key is `Clone` or prints it: two copies of a key would use the same nonces.
+//! No type that holds a key is `Clone` or prints the key, because two copies of a key would reuse the same nonces.
 
 use super::cipher::Cipher;
 use crate::SecretBytes;
@@ -11,18 +11,18 @@ use rustls::{ConnectionTrafficSecrets, KeyLog, SupportedCipherSuite, Tls13Cipher
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Those of one direction.
+/// The keys and sequence number of one direction.
 #[derive(Serialize, Deserialize)]
 pub(super) struct TrafficKeys {
     key: SecretBytes,
     iv: [u8; NONCE_LEN],
-    /// What a key update derives the next keys from. Empty in TLS 1.2.
+    /// The traffic secret from which a key update derives the next keys. Empty in TLS 1.2.
     secret: SecretBytes,
-    /// The number of the next record.
+    /// The sequence number of the next record.
     sequence: u64,
 }
 
-/// Collects the traffic secrets of one handshake, in memory. rustls gives them out in no other way.
+/// Collects the traffic secrets of one handshake in memory. rustls exposes them only through its key log interface.
 #[derive(Default)]
 pub(super) struct TrafficSecrets {
     pub(super) client: Mutex<SecretBytes>,
@@ -41,13 +41,14 @@ impl TrafficKeys {
         Some(Self { key: key.as_ref().to_vec().into(), iv: iv.as_ref().try_into().ok()?, secret, sequence })
     }
 
-    /// Nothing unless the lengths are the suite's. The other methods rely on that.
+    /// Builds the cipher, or returns `None` if the key or secret has the wrong length for the suite. The other methods
+    /// rely on this check.
     pub(super) fn cipher(&self, suite: SupportedCipherSuite) -> Option<Cipher> {
         let secret_bytes = suite.tls13().map_or(0, |suite| suite.common.hash_provider.output_len());
         Cipher::new(suite, &self.key, self.iv).filter(|_| self.secret.len() == secret_bytes)
     }
 
-    /// Gives out each number once.
+    /// Returns the next sequence number. No number is returned twice.
     pub(super) fn next_sequence(&mut self) -> Option<u64> {
         self.sequence = self.sequence.checked_add(1)?;
         Some(self.sequence - 1)
@@ -62,7 +63,7 @@ impl TrafficKeys {
         self.sequence >= common.confidentiality_limit - 1
     }
 
-    /// The next generation (RFC 8446, sections 7.2 and 7.3).
+    /// Derives the next generation of keys (RFC 8446, sections 7.2 and 7.3).
     pub(super) fn update(&mut self, suite: &'static Tls13CipherSuite) -> Cipher {
         let expander = |secret: &[u8]| suite.hkdf_provider.expander_for_okm(&OkmBlock::new(secret));
         expand_label(&*expander(&self.secret), b"tls13 traffic upd", &mut self.secret);

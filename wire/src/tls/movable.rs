@@ -1,4 +1,5 @@
-//! A socket with TLS that can move to another process: rustls shakes hands, and [`Records`] goes on from there.
+//! A TLS socket that can be handed over to another process. rustls performs the handshake, and [`MovableRecordLayer`]
+//! handles the connection after that.
 
 use super::cipher::{HEADER_BYTES, record_bytes};
 use super::keys::{TrafficKeys, TrafficSecrets};
@@ -12,12 +13,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// So much is encrypted ahead of the socket.
+/// The most data that is encrypted before it is written to the socket.
 const WRITE_BYTES: usize = 64 * 1024;
-/// After so many reads without data, timers and interrupts have their turn.
+/// After this many reads without application data, the task yields so that timers and interrupts can run.
 const READS_PER_POLL: usize = 8;
 
-/// A finished handshake, behind which no byte has been read.
+/// A completed handshake. No byte after its last record has been read.
 pub(super) struct Handshake {
     pub(super) connection: ServerConnection,
     secrets: Arc<TrafficSecrets>,
@@ -29,7 +30,7 @@ pub(super) struct MovableSocket {
 }
 
 impl Handshake {
-    /// Reads record by record, since rustls does not give back what it has buffered.
+    /// Performs the handshake. It reads one record at a time, because rustls cannot return data that it has buffered.
     pub(super) async fn run<S>(mut config: ServerConfig, stream: &mut S) -> io::Result<Self>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -42,7 +43,7 @@ impl Handshake {
         while handshake.connection.is_handshaking() {
             let mut header = [0; HEADER_BYTES];
             stream.read_exact(&mut header).await?;
-            // rustls refuses a bad header before its body is waited for.
+            // Pass the header first, so that rustls rejects a bad one without waiting for the body.
             handshake.answer(&header, stream).await?;
             let mut body = vec![0; record_bytes(&header) - HEADER_BYTES];
             stream.read_exact(&mut body).await?;

@@ -1,5 +1,6 @@
-//! TLS after the handshake, without a socket: records, alerts and key updates (RFC 8446, sections 4.6.3, 5 and 6; RFC 5246,
-//! section 6.2). Unlike a connection of rustls, it can be written down at any byte and continued by another process.
+//! The TLS record layer after the handshake, without I/O: records, alerts and key updates (RFC 8446, sections 4.6.3, 5
+//! and 6; RFC 5246, section 6.2). Unlike a rustls connection, it can be serialized at any byte and resumed by another
+//! process.
 
 use super::MAX_RECORD_BYTES;
 use super::cipher::{Cipher, HEADER_BYTES, record_bytes};
@@ -12,29 +13,31 @@ use std::io;
 use tokio::io::ReadBuf;
 
 const MIN_READ_BYTES: usize = 4096;
-/// A client that has left so much unread gets no more warnings, which would pile up.
+/// No more warning alerts are queued for a client that has left this much unread, because they would accumulate.
 const MAX_UNSENT_BYTES: usize = 128 * 1024;
 /// Types of handshake messages.
 const CLIENT_HELLO: u8 = 1;
 const KEY_UPDATE: u8 = 24;
-/// Their type and length.
+/// The size of a handshake message's header: type and length.
 const HANDSHAKE_HEADER_BYTES: usize = 4;
 /// The levels of alerts.
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
-/// What both ends have agreed on so far.
+/// The cryptographic state that both ends share.
 #[derive(Serialize, Deserialize)]
 struct State {
     receiving: TrafficKeys,
     sending: TrafficKeys,
     /// The beginning of a KeyUpdate that spans records.
     handshake: Vec<u8>,
-    /// The client has asked for one. It goes before the next data, so that many requests cost one answer.
+    /// Whether the client has requested a key update. It is sent before the next data, so that many requests need only
+    /// one response.
     owes_key_update: bool,
 }
 
-/// A connection's TLS on its way to another process. It must be continued at most once. Release 0.5.0 writes the same fields.
+/// A connection's TLS state, serialized for another process. It must be resumed at most once. Release 0.5.0 writes the
+/// same fields.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MovedTls {
     suite: u16,
@@ -43,12 +46,13 @@ pub(crate) struct MovedTls {
     plaintext: Vec<u8>,
 }
 
-/// Messages of TLS 1.2 that span records. Release 0.5.0 could not continue them, so a connection does not move in their middle.
+/// The state of TLS 1.2 messages that span records. Release 0.5.0 cannot resume them, so a connection is not handed
+/// over in the middle of one.
 #[derive(Default, PartialEq)]
 struct Fragments {
     /// The first byte of an alert.
     alert_level: Option<u8>,
-    /// How much of a ClientHello has come, and the length that its header gives.
+    /// The number of bytes of a ClientHello received so far. `hello_body_bytes` is the length from its header.
     hello_received_bytes: usize,
     hello_body_bytes: usize,
 }
@@ -60,18 +64,18 @@ pub(super) struct Records {
     encrypter: Cipher,
     /// Records that are not decrypted yet; the last may be incomplete.
     received: BytesMut,
-    /// The rest of a record for which the reader had no room.
+    /// The decrypted rest of a record that did not fit in the reader's buffer.
     plaintext: BytesMut,
-    /// Records for the socket.
+    /// Encrypted records waiting to be written to the socket.
     pub(super) unsent: Vec<u8>,
     fragments: Fragments,
     is_read_closed: bool,
-    /// The alert, of either end, after which nothing is encrypted or decrypted.
+    /// The alert, from either end, that ended the connection. Nothing is encrypted or decrypted after it.
     ended_by: Option<AlertDescription>,
 }
 
 impl MovedTls {
-    /// At the end of a handshake.
+    /// Creates the state at the end of a handshake.
     pub(super) fn new(suite: SupportedCipherSuite, receiving: TrafficKeys, sending: TrafficKeys) -> Self {
         let state = State { receiving, sending, handshake: Vec::new(), owes_key_update: false };
         Self { suite: suite.suite().into(), state, received: Vec::new(), plaintext: Vec::new() }
@@ -105,20 +109,21 @@ impl Records {
             && self.fragments == Fragments::default()
     }
 
-    /// Gives up the keys.
+    /// Consumes the record layer, and returns its state and keys for another process.
     pub(super) fn suspend(self) -> MovedTls {
         assert!(self.can_suspend(), "the next process could not continue");
         let (received, plaintext) = (self.received.into(), self.plaintext.into());
         MovedTls { suite: self.suite.suite().into(), state: self.state, received, plaintext }
     }
 
-    /// Where the socket's bytes go, with room for the record under way.
+    /// Returns the buffer for bytes from the socket, with enough capacity for the current record.
     pub(super) fn room(&mut self) -> &mut BytesMut {
         self.received.reserve(self.received.first_chunk().map_or(0, record_bytes).max(MIN_READ_BYTES));
         &mut self.received
     }
 
-    /// Decrypts what has arrived. Returns false if more bytes are needed; true without data at the end of the stream.
+    /// Decrypts received data into `output`. Returns false if more bytes are needed. At the end of the stream, returns
+    /// true without any data.
     pub(super) fn read(&mut self, output: &mut ReadBuf<'_>) -> io::Result<bool> {
         let (room, kept) = (output.remaining(), self.plaintext.len().min(output.remaining()));
         output.put_slice(&self.plaintext[..kept]);
@@ -130,7 +135,7 @@ impl Records {
                 Err(alert) => self.end(alert),
             }
         }
-        // What came before an error is delivered first.
+        // Data received before an error is delivered first.
         if output.remaining() < room { Ok(true) } else { self.check().map(|()| true) }
     }
 
@@ -145,7 +150,7 @@ impl Records {
         Ok(())
     }
 
-    /// Encrypts a last record, unless there has been one.
+    /// Ends the connection by encrypting a final alert, unless it has already ended.
     pub(super) fn end(&mut self, alert: AlertDescription) {
         let level = if alert == AlertDescription::CloseNotify { WARNING } else { FATAL };
         let _has_ended_before = self.seal(ContentType::Alert, &[level, alert.into()]);
@@ -164,7 +169,8 @@ impl Records {
         Ok(())
     }
 
-    /// TLS 1.2 has no next key, and ends.
+    /// Sends a KeyUpdate and switches to the next sending key. TLS 1.2 has no key update, so the connection ends
+    /// instead.
     fn update_sending_key(&mut self) -> io::Result<()> {
         let Some(suite) = self.suite.tls13() else {
             self.end(AlertDescription::CloseNotify);
@@ -175,8 +181,8 @@ impl Records {
         Ok(())
     }
 
-    /// Returns whether there was a whole record. Any number of them may carry no data: the RFCs set no limit, and Java asks
-    /// for a key update after every record until the answer arrives.
+    /// Decrypts the next record, and returns whether a complete one was available. Any number of records may carry no
+    /// data: the RFCs set no limit, and Java requests a key update after every record until the response arrives.
     fn open_record(&mut self, output: &mut ReadBuf<'_>) -> Result<bool, AlertDescription> {
         let Some(&header) = self.received.first_chunk::<HEADER_BYTES>() else { return Ok(false) };
         self.decrypter.check_header(&header)?;
@@ -197,7 +203,7 @@ impl Records {
                 self.plaintext.extend_from_slice(later);
             }
             (ContentType::Alert, [_, ..], None) => self.on_tls12_alerts(content),
-            // In TLS 1.3 the level means nothing, and a record has exactly one alert.
+            // In TLS 1.3 the level is ignored, and a record has exactly one alert.
             (ContentType::Alert, &[_, alert], Some(_)) => {
                 let alert = AlertDescription::from(alert);
                 self.on_alert(alert, alert != AlertDescription::UserCanceled);
@@ -208,7 +214,7 @@ impl Records {
         Ok(true)
     }
 
-    /// In TLS 1.3 only a KeyUpdate may come, and it must end with its record.
+    /// Handles a handshake fragment in TLS 1.3. Only KeyUpdate is allowed, and it must end at the end of its record.
     fn on_key_update(
         &mut self,
         suite: &'static Tls13CipherSuite,
@@ -228,7 +234,8 @@ impl Records {
         Ok(())
     }
 
-    /// In TLS 1.2 only a ClientHello may come. It is skipped, and declined with a warning: the client decides whether to go on.
+    /// Handles a handshake fragment in TLS 1.2. Only ClientHello is allowed. It is skipped and declined with a warning,
+    /// and the client decides whether to continue.
     fn on_renegotiation(&mut self, fragment: &[u8]) -> Result<(), AlertDescription> {
         for &byte in fragment {
             let Fragments { hello_received_bytes: received, hello_body_bytes: body, .. } =
@@ -254,7 +261,7 @@ impl Records {
         Ok(())
     }
 
-    /// In TLS 1.2 alerts may span records, or share one.
+    /// Handles an alert fragment in TLS 1.2, where alerts may span records or share one.
     fn on_tls12_alerts(&mut self, fragment: &[u8]) {
         for &byte in fragment {
             match self.fragments.alert_level.take() {

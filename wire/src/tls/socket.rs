@@ -1,4 +1,4 @@
-//! A session's socket with TLS, whichever record layer serves it.
+//! A session's TLS socket, served by either rustls or the movable record layer.
 
 use super::MovedTls;
 use super::movable::MovableSocket;
@@ -11,9 +11,10 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-/// It sends `close_notify` when it is dropped, so that no way of ending a connection can leave that out.
+/// A session's TLS socket. It sends `close_notify` when it is dropped, so that no way of ending a connection can omit
+/// that.
 pub(crate) struct TlsSocket {
-    /// Taken when the connection moves to another process.
+    /// The record layer, or `None` once the connection has been handed over to another process.
     layer: Option<RecordLayer>,
     has_logged_error: bool,
 }
@@ -35,7 +36,7 @@ impl TlsSocket {
         Self { layer: Some(RecordLayer::Rustls(stream.into())), has_logged_error: false }
     }
 
-    /// Continues a connection of another process, whatever `redoubt.movable_tls` is here.
+    /// Resumes a connection handed over by another process, regardless of this process's `redoubt.movable_tls`.
     pub(crate) fn resume(socket: Socket, moved: MovedTls) -> io::Result<Self> {
         MovableSocket::resume(socket, moved).map(Self::movable)
     }
@@ -48,7 +49,8 @@ impl TlsSocket {
         Pin::new(stream)
     }
 
-    /// Both record layers report errors of TLS as `InvalidData`. Those of the socket are not worth a line.
+    /// Logs the connection's first TLS error. Both record layers report those as `InvalidData`. Socket errors are not
+    /// logged.
     fn log_error<T>(&mut self, result: &Poll<io::Result<T>>) {
         if let Poll::Ready(Err(error)) = result
             && error.kind() == io::ErrorKind::InvalidData
@@ -87,7 +89,7 @@ impl Transport for TlsSocket {
 }
 
 impl Drop for TlsSocket {
-    /// Does not wait for a client whose socket is full.
+    /// Sends `close_notify` without waiting for a client whose socket buffer is full.
     fn drop(&mut self) {
         if self.layer.is_some() {
             let _client_may_be_gone = self.stream().poll_shutdown(&mut Context::from_waker(Waker::noop()));
@@ -103,7 +105,7 @@ impl AsyncRead for TlsSocket {
     ) -> Poll<io::Result<()>> {
         let read = self.stream().poll_read(context, output);
         self.log_error(&read);
-        // Reading can make an alert, for which the client may be waiting.
+        // Reading can generate an alert that the client may be waiting for, so flush it.
         let _next_write_fails_too = self.stream().poll_flush(context);
         read
     }

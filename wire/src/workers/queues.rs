@@ -1,4 +1,4 @@
-//! The tasks that are ready for a turn: a queue for each seat. Any thread may use any queue, and locks one at a time.
+//! The run queues of ready tasks, one per worker slot. Any thread may use any queue, and locks only one at a time.
 
 use super::Runnable;
 use parking_lot::Mutex;
@@ -20,11 +20,11 @@ struct FilledCount(AtomicUsize);
 #[repr(align(64))]
 struct Queue {
     tasks: Mutex<VecDeque<Runnable>>,
-    /// Changed under that lock, together with [`Queues::filled`].
+    /// Whether the queue has tasks. Changed under the queue's lock, together with [`Queues::nonempty_count`].
     is_filled: AtomicBool,
-    /// Turns that began while others waited.
+    /// The number of runs that began while other tasks were waiting.
     queued_turns: AtomicU64,
-    /// Kept by whoever has the seat.
+    /// The number of runs since the sockets were last polled. Only the thread that holds the slot updates it.
     turns_since_poll: AtomicU64,
 }
 
@@ -41,7 +41,7 @@ impl Queues {
         self.change(seat, |tasks| tasks.push_back(runnable));
     }
 
-    /// The first of the seat's own queue, or else of another.
+    /// Takes the first task from the slot's own queue, or else steals one from another queue.
     #[inline]
     pub(super) fn pop(&self, seat: usize) -> Option<Runnable> {
         if self.by_seat[seat].is_filled.load(Relaxed)
@@ -78,7 +78,7 @@ impl Queues {
         self.by_seat.iter().map(|queue| queue.queued_turns.swap(0, Relaxed)).sum()
     }
 
-    /// Takes over the older half of the next queue that has tasks, and returns the first of them.
+    /// Steals the older half of the next non-empty queue, and returns the first of the stolen tasks.
     #[inline(never)]
     fn steal(&self, seat: usize) -> Option<Runnable> {
         let others = (seat + 1..self.by_seat.len()).chain(0..seat);
@@ -99,7 +99,7 @@ impl Queues {
         let queue = &self.by_seat[seat];
         let mut tasks = queue.tasks.lock();
         let (was_empty, result) = (tasks.is_empty(), change(&mut tasks));
-        // In this order, a queue that is counted can be found, so nobody spins while this thread is preempted.
+        // With this order, a queue that is counted can always be found, so no thread spins while this one is preempted.
         if was_empty && !tasks.is_empty() {
             queue.is_filled.store(true, Relaxed);
             self.filled.0.fetch_add(1, SeqCst);

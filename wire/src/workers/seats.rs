@@ -1,4 +1,5 @@
-//! Which threads have a seat, and how one more is found. Busy threads do not come here, and so do not take the pool's mutex.
+//! Assigns worker slots to threads, and wakes or starts more threads. Busy threads do not run this code, and so do not
+//! take the pool's mutex.
 
 use super::watcher::Pace;
 use super::{Pool, STACK_BYTES, State, Worker};
@@ -7,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
-/// A thread that has had no seat for so long ends.
+/// A thread exits after it has had no slot for this long.
 const IDLE_LIMIT: Duration = Duration::from_secs(10);
 const NO_SEAT: usize = usize::MAX;
 
@@ -24,7 +25,7 @@ impl State {
 }
 
 impl Pool {
-    /// Finds a thread for the queues if something is in them, or else for the sockets if `for_sockets`.
+    /// Wakes or starts a thread if tasks are queued, or, with `for_sockets`, to poll the sockets.
     pub(super) fn find_help(self: &Arc<Self>, for_sockets: bool) {
         let has_work = self.queues.has_work();
         if self.reactor.has_sleeper() {
@@ -36,7 +37,7 @@ impl Pool {
         }
     }
 
-    /// Takes a thread's seat, if it has one. [`Pool::find_help`] must follow.
+    /// Releases a thread's slot, if it has one. [`Pool::wake_worker_if_needed`] must be called afterwards.
     pub(super) fn unseat(&self, state: &mut State, worker: &Worker) {
         if let Some(seat) = worker.seat() {
             worker.seat.store(NO_SEAT, Relaxed);
@@ -50,7 +51,8 @@ impl Pool {
         self.room.store(state.seat_limit.cast_signed() - state.seated().cast_signed(), SeqCst);
     }
 
-    /// For a thread that has lost its seat, or may have one too many. Returns with a seat; false if it is to end instead.
+    /// Acquires a slot for a thread that has lost its own, or whose slot may exceed the limit. Returns false if the
+    /// thread must exit instead.
     #[cold]
     pub(super) fn find_seat(self: &Arc<Self>, worker: &Arc<Worker>) -> bool {
         let mut state = self.state.lock();
@@ -62,7 +64,8 @@ impl Pool {
         true
     }
 
-    /// Gives up the thread's seat, and sleeps until it is given one; false if it is to end instead.
+    /// Releases the thread's slot, and sleeps until it is given one again. Returns false if the thread must exit
+    /// instead.
     pub(super) fn wait_for_seat(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
@@ -96,7 +99,7 @@ impl Pool {
         self.publish_room(state);
     }
 
-    /// Gives a vacant seat to an idle thread, or to a new one.
+    /// Gives a free slot to an idle thread, or to a new one.
     #[inline(never)]
     fn call_thread(self: &Arc<Self>) {
         let mut state = self.state.lock();
@@ -112,7 +115,7 @@ impl Pool {
         let worker = Arc::new(Worker { seat: NO_SEAT.into(), turn: Mutex::new(None) });
         self.give_seat(&mut state, &worker);
         state.workers.push(worker.clone());
-        // One thread for each seat, and one more to take a cancel, may use the last memory.
+        // One thread per slot, plus one to handle a cancel request, may be started even if memory is nearly exhausted.
         let is_essential = state.workers.len() <= state.holders.len() + 1;
         drop(state);
         let (pool, started) = (self.clone(), worker.clone());

@@ -1,5 +1,6 @@
-//! When the system refuses another thread. If all that there are wait for a lock, its holder could never commit. So the watcher
-//! then asks the sockets itself, and fails the youngest waiting statement whenever connections stand in the queue.
+//! Handles the system's failure to start another thread. If all existing threads were waiting for a lock, its holder
+//! could never commit. So the watcher then polls the sockets itself, and fails the youngest waiting statement whenever
+//! connections are stuck in the queue.
 
 use super::{Pool, State, now_us};
 use crate::reactor::Events;
@@ -10,18 +11,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// For so long the queue stands still before a statement that waits is failed,
+/// How long the queue must be stalled before a waiting statement is failed.
 const WAITING_PATIENCE: Duration = Duration::from_millis(50);
-/// and before any other is.
+/// How long the queue must be stalled before a running statement is failed.
 const RUNNING_PATIENCE: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Shortage {
-    /// A thread was refused since the watcher's last look.
+    /// Whether starting a thread has failed since the watcher's last check.
     is_refused: bool,
     logged_at: Option<Instant>,
-    /// When the queue was last empty, or a statement was failed.
+    /// The last time at which the queue was empty or a statement was failed.
     relieved_us: u64,
 }
 
@@ -36,7 +37,7 @@ impl Shortage {
 }
 
 impl Pool {
-    /// For the watcher, after each look.
+    /// Handles a thread shortage, if there is one. The watcher calls this after each check.
     pub(super) fn relieve_shortage(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
         if !std::mem::take(&mut state.shortage.is_refused) || state.seated() > 0 {
             return;

@@ -1,4 +1,4 @@
-//! The watcher: a thread that takes the seats of long turns, and looks after those.
+//! The watcher thread, which takes worker slots away from long runs and monitors those runs.
 
 use super::{Pool, State, Turn, now_us};
 use parking_lot::MutexGuard;
@@ -7,43 +7,45 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
-/// How long a turn may keep its seat.
+/// The time slice: how long a run may keep its worker slot.
 const SLICE_US: u64 = 1_000;
-/// How often the watcher looks while all turns are short. Each look interrupts a statement.
+/// The watcher's check interval while all runs are short. Each check interrupts a running statement.
 const CALM_LOOK_US: u64 = 4_000;
-/// How long after a long turn it looks every [`SLICE_US`].
+/// For how long after a long run the watcher checks every [`SLICE_US`].
 const ALERT_US: u64 = 1_000_000;
-/// How often long turns are looked after, and how long the server counts as busy after a turn has begun.
+/// The length of a watcher round: how often long runs are monitored, and how long the server counts as busy after a run
+/// has begun.
 const ROUND_US: u64 = 20_000;
-/// So many threads are looked after in one round, so that thousands of waiting ones cost no more.
+/// The maximum number of threads monitored in one round, so that thousands of waiting threads add no cost.
 const THREADS_PER_ROUND: usize = 128;
 
-/// How often the watcher looks.
+/// How often the watcher checks the running tasks.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Pace {
-    /// Nothing runs.
+    /// No checks, because nothing is running.
     #[default]
     Never,
-    /// Nobody can be held up: there is one connection, or what runs has no seat.
+    /// One check per round, because no task can be delayed: there is only one connection, or the running tasks hold no
+    /// slot.
     EveryRound,
-    /// No turn has been long lately.
+    /// The relaxed interval, because no run has been long recently.
     Calm,
     EverySlice,
 }
 
-/// What has happened lately. Every turn reads it, so its times are brought up to date only once in a [`SLICE_US`].
+/// The pool's recent activity. Every run reads it, so its timestamps are updated at most once per [`SLICE_US`].
 #[derive(Default)]
 #[repr(align(64))]
 pub(super) struct Activity {
     pub(super) task_count: AtomicUsize,
-    /// When a turn last began.
+    /// When a run last began.
     pub(super) last_turn_us: AtomicU64,
-    /// When a turn last followed that of another task, and whose it was.
+    /// When a run last followed a run of a different task. `last_task` is the task that ran then.
     last_change_us: AtomicU64,
     last_task: AtomicU64,
-    /// When a long turn last ended.
+    /// When a long run last ended.
     last_long_turn_us: AtomicU64,
-    /// [`State::pace`], for those who do not have the mutex.
+    /// A copy of [`State::check_rate`] that can be read without the mutex.
     pace: AtomicU8,
 }
 
@@ -64,7 +66,7 @@ impl Activity {
         }
     }
 
-    /// Whether several connections have had turns lately.
+    /// Whether several connections have run recently.
     pub(super) fn is_crowded(&self, now_us: u64) -> bool {
         self.task_count.load(Relaxed) > 1 && is_within(&self.last_change_us, ROUND_US, now_us)
     }
@@ -85,7 +87,7 @@ impl Turn {
 }
 
 impl Pool {
-    /// Has the watcher look at least so often.
+    /// Makes the watcher check at least this often.
     #[inline]
     pub(super) fn quicken(&self, pace: Pace) {
         if self.activity.pace.load(SeqCst) < pace as u8 {
@@ -105,7 +107,7 @@ impl Pool {
             let (now_us, before) = (now_us(), state.seated());
             for seat in 0..state.holders.len() {
                 let Some(worker) = state.holders[seat].clone() else { continue };
-                // The turn cannot end meanwhile, so a thread never loses its seat between turns.
+                // While this lock is held the run cannot end, so a thread never loses its slot between runs.
                 let turn = worker.turn.lock();
                 if turn.as_ref().is_some_and(|turn| turn.is_long(now_us)) {
                     self.unseat(&mut state, &worker);
@@ -144,7 +146,7 @@ impl Pool {
     fn choose_pace(&self, state: &mut State, now_us: u64) {
         let is_busy = || is_within(&self.activity.last_turn_us, ROUND_US, now_us);
         if !is_busy() {
-            // A turn that begins now is seen below, or sees this and quickens the pace.
+            // A run that begins now is either seen below, or sees this value and raises the rate.
             self.set_pace(state, Pace::Never);
         }
         if is_busy() {

@@ -7,10 +7,11 @@ use zstd::bulk::Compressor;
 /// The fastest level that also shortens text and digits that do not repeat.
 const ZSTD_LEVEL: i32 = 1;
 
-/// Contexts that are not in use. One for each thread would take 200 kB for every session that waits for a page.
+/// Idle compression contexts. They are pooled because a context per thread would cost 200 kB for every session that
+/// waits for a page.
 static COMPRESSORS: Mutex<Vec<Compressor<'static>>> = Mutex::new(Vec::new());
 
-/// Its value is added to the length in a slot.
+/// The compression algorithm of a cached page. The discriminant is added to the length in the slot's header.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u16)]
 pub(super) enum Codec {
@@ -19,7 +20,7 @@ pub(super) enum Codec {
 }
 
 impl Codec {
-    /// The codec and the length.
+    /// Splits a slot's header into the codec and the compressed length.
     pub(super) fn from_header(header: u16) -> (Self, usize) {
         let codec = if header < Self::Zstd as u16 { Self::Lz4 } else { Self::Zstd };
         (codec, usize::from(header - codec as u16))

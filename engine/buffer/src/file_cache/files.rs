@@ -1,8 +1,9 @@
-//! The file cache's two files: whole pages, and for each a *patch* that makes a later version of it.
+//! The file cache's two files: one of whole pages, and one with a *patch* per page that turns it into a later version.
 //!
-//! A block of either file is divided into one, two or four slots. A page that has a block to itself is stored as it is. Any other
-//! is a length (u16) and the sealed page, compressed. So is a patch, by LZ4 with the stored page as its dictionary. A patch's slot
-//! is an eighth of its page's, so small changes all over the cache make the kernel write an eighth of it, not the whole.
+//! A block of either file is divided into one, two or four slots. A page that has a block to itself is stored
+//! uncompressed. Any other page is stored as a length (u16) followed by the compressed, sealed page. A patch has the
+//! same form, and is compressed by LZ4 with the stored page as its dictionary. A patch's slot is an eighth of the size
+//! of its page's slot, so small changes all over the cache make the kernel write only an eighth of the cache's size.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut};
@@ -21,13 +22,14 @@ use crate::blocking::blocking;
 
 pub(super) const MAX_SLOTS_PER_BLOCK: u8 = 4;
 const PATCH_BYTES: usize = 1024;
-/// The kernel may cut one request short at 128 KiB.
+/// The maximum number of slots in one prefetch request. The kernel may truncate a request at 128 KiB.
 const PREFETCH_SLOTS: usize = 15;
 const LENGTH_BYTES: usize = size_of::<u16>();
 
 type Read = fn(&File, &mut [u8], u64) -> io::Result<()>;
 
-/// A place in both files. Its three low bits are the block's number of slots plus its own among them; the rest is the block.
+/// A slot's location, which is the same in both files. The three low bits hold the number of slots in the block plus
+/// the slot's index in the block. The other bits hold the block number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CacheSlot(NonZeroU64);
 
@@ -41,12 +43,12 @@ impl CacheSlot {
         NonZeroU64::new(bits).filter(|_| bits & 7 != 0).map(Self)
     }
 
-    /// For a saved index.
+    /// Encodes the slot as an integer, for saving the index.
     pub fn to_bits(self) -> u64 {
         self.0.get()
     }
 
-    /// The block that it is a part of.
+    /// Returns the number of the block that contains the slot.
     pub fn block(self) -> u64 {
         self.to_bits() >> 3
     }
@@ -60,7 +62,7 @@ impl CacheSlot {
     }
 }
 
-/// A sealed page on its way to a slot.
+/// A sealed page with its compressed form, ready to be written to a slot.
 pub(super) struct Packed<'a> {
     page: &'a Page,
     codec: Codec,
@@ -82,7 +84,7 @@ impl<'a> Packed<'a> {
     }
 }
 
-/// One file, seen as slots of each size, with the bytes that those hold.
+/// A file with one view per slot size, each paired with the capacity of its slots in bytes.
 struct SlotFile(Vec<(ScratchFile, usize)>);
 
 impl SlotFile {
@@ -99,13 +101,13 @@ impl SlotFile {
         &self.0[0].0
     }
 
-    /// The view, the slot's number in it, and its bytes.
+    /// Returns the view for the slot's size, the slot's number in that view, and its capacity in bytes.
     fn locate(&self, slot: CacheSlot) -> (&ScratchFile, u64, usize) {
         let (view, slot_bytes) = &self.0[slot.per_block().ilog2() as usize];
         (view, slot.block() * u64::from(slot.per_block()) + u64::from(slot.in_block()), *slot_bytes)
     }
 
-    /// Nothing if it does not fit.
+    /// Writes compressed data to a slot. Returns `None` if it does not fit.
     fn write_compressed(&self, slot: CacheSlot, codec: Codec, compressed: &[u8]) -> Option<io::Result<()>> {
         let ((view, number, slot_bytes), mut bytes) = (self.locate(slot), [0; PAGE_BYTES / 2]);
         bytes[LENGTH_BYTES..slot_bytes].get_mut(..compressed.len())?.copy_from_slice(compressed);
@@ -127,11 +129,11 @@ impl SlotFile {
     }
 }
 
-/// Where a file cache keeps its pages. A page and its patch have the same slot.
+/// The files of a file cache. A page and its patch have the same slot.
 pub struct CacheFiles {
     pages: SlotFile,
     patches: SlotFile,
-    /// The file of pages, for advice to the kernel.
+    /// A handle to the page file, used for `fadvise`.
     advised: File,
     stride_bytes: u64,
 }
@@ -140,10 +142,10 @@ impl CacheFiles {
     /// The size of a block in each file, without a cipher's trailer.
     pub const BLOCK_BYTES: [usize; 2] = [PAGE_BYTES, PATCH_BYTES];
 
-    /// Takes the file of pages and that of patches.
+    /// Wraps the page file and the patch file.
     ///
     /// # Errors
-    /// When the process has no descriptors left.
+    /// Fails if the process has no file descriptors left.
     pub fn new([pages, patches]: [&File; 2], cipher: Option<Cipher>) -> io::Result<Self> {
         Ok(Self {
             pages: SlotFile::new(pages, PAGE_BYTES, cipher)?,
@@ -153,7 +155,7 @@ impl CacheFiles {
         })
     }
 
-    /// Exactly that version, unsealed, and whether it took the patch.
+    /// Reads and unseals exactly the given page version. Also returns whether its patch had to be applied.
     pub(super) fn read(&self, CachedPage { slot, id, lsn }: CachedPage) -> Option<(Page, bool)> {
         let stored = self.read_stored(slot, id, read_waiting)?;
         let is_patched = stored.lsn() != lsn;
@@ -175,19 +177,20 @@ impl CacheFiles {
         }
     }
 
-    /// Writes a sealed page as a patch. Nothing if that does not fit, or the older version would have to come from the disk.
+    /// Writes a sealed page as a patch. Returns `None` if the patch does not fit, or if the older version would have to
+    /// be read from disk.
     pub(super) fn write_patch(&self, slot: CacheSlot, page: &Page) -> Option<io::Result<()>> {
         let stored = self.read_stored(slot, page.page_id(), read_cached)?;
         self.patches.write_compressed(slot, Codec::Lz4, &compress_with_dict(page.bytes(), stored.bytes()))
     }
 
-    /// Whether the kernel may read more than it is asked for.
+    /// Enables or disables the kernel's read-ahead on the page file.
     pub(super) fn allow_readahead(&self, is_allowed: bool) {
         let _only_advice =
             fadvise(&self.advised, 0, None, if is_allowed { Advice::Normal } else { Advice::Random });
     }
 
-    /// Has the kernel begin to read these slots, neighbours in one request.
+    /// Makes the kernel start reading these slots. Adjacent slots are combined into one request.
     pub(super) fn prefetch(&self, slots: impl Iterator<Item = CacheSlot>) {
         let range = |slot: CacheSlot| {
             let slot_bytes = self.stride_bytes / u64::from(slot.per_block());
@@ -223,7 +226,8 @@ fn read_waiting(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     }
 }
 
-/// Fails rather than wait for the disk, if the file system can tell.
+/// Reads from the kernel's page cache only. Fails instead of waiting for the disk, if the file system supports
+/// non-blocking reads.
 fn read_cached(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<()> {
     match preadv2(file, &mut [IoSliceMut::new(bytes)], offset, ReadWriteFlags::NOWAIT) {
         Ok(count) if count == bytes.len() => Ok(()),

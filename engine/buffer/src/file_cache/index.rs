@@ -1,4 +1,5 @@
-//! Which page is in which slot, for one shard of the file cache. A block is divided into slots of one size while it holds a page.
+//! The mapping from pages to slots for one shard of the file cache. While a block holds any page, all of its slots have
+//! the same size.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use super::files::{CacheSlot, MAX_SLOTS_PER_BLOCK};
 
 #[derive(Default)]
 pub(super) struct Index {
-    /// Its blocks are every `stride`th of the file, from `first_block` on.
+    /// The shard owns every `stride`th block of the file, starting at `first_block`.
     first_block: usize,
     stride: usize,
     capacity_blocks: usize,
@@ -18,31 +19,31 @@ pub(super) struct Index {
     blocks: Vec<Block>,
     /// Blocks without a page.
     free: Vec<usize>,
-    /// Blocks with a page and a free slot, behind their number of slots.
+    /// Partly filled blocks, as (number of slots in the block, block index).
     open: BTreeSet<(u8, usize)>,
     hand: usize,
 }
 
 #[derive(Default)]
 pub(super) struct Entry {
-    /// The page's newest version outside the pool.
+    /// The LSN of the page's newest version outside the pool.
     pub(super) lsn: Lsn,
-    /// Nothing until the page is compressed.
+    /// The page's slot, or `None` until the page has been compressed.
     pub(super) slot: Option<CacheSlot>,
     pub(super) is_unverified: bool,
     pub(super) patched_reads: u8,
-    /// The kernel was asked to read it, and nobody has read it since.
+    /// Whether a prefetch of the page was started and the page has not been read since.
     pub(super) is_prefetched: bool,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Block {
-    /// A bit for each slot that has a page.
+    /// A bitmap of the occupied slots.
     taken: u8,
     slots: u8,
     pages: [u64; MAX_SLOTS_PER_BLOCK as usize],
     was_read: bool,
-    /// It is free, and may still take space.
+    /// Whether the block is free but may still use disk space.
     is_garbage: bool,
 }
 
@@ -57,7 +58,7 @@ impl Index {
         }
     }
 
-    /// Takes an entry of an earlier process, unless it contradicts another.
+    /// Adds an entry saved by an earlier process, unless it conflicts with another entry.
     pub(super) fn adopt(&mut self, &CachedPage { slot, id, lsn }: &CachedPage) {
         let at = self.block_of(slot);
         if at >= self.capacity_blocks || self.in_file(at) != slot.block() || self.entries.contains_key(&id) {
@@ -71,7 +72,7 @@ impl Index {
         }
     }
 
-    /// After the last [`Index::adopt`].
+    /// Builds the free list. Call it after the last [`Index::restore_entry`].
     pub(super) fn list_free_blocks(&mut self) {
         self.free = (0..self.blocks.len()).filter(|at| self.blocks[*at].taken == 0).collect();
     }
@@ -105,7 +106,8 @@ impl Index {
         entry.slot
     }
 
-    /// A slot of that size for a version that is still the newest: its old one if that will do.
+    /// Allocates a slot of the given size for a page version, reusing the page's old slot if it has that size. Returns
+    /// `None` if the version is no longer the newest.
     pub(super) fn place(&mut self, id: PageId, lsn: Lsn, slots_per_block: u8) -> Option<CacheSlot> {
         let old = self.entries.get(&id).filter(|entry| entry.lsn == lsn)?.slot;
         if old.is_some_and(|slot| slot.per_block() == slots_per_block) {
@@ -135,12 +137,13 @@ impl Index {
         }
     }
 
-    /// `free` is a stack, so the blocks that were freed last are on top.
+    /// Whether any free block may still use disk space. `free` is a stack, so only its top, the block freed last, needs
+    /// checking.
     pub(super) fn has_garbage(&self) -> bool {
         self.free.last().is_some_and(|at| self.blocks[*at].is_garbage)
     }
 
-    /// The free blocks of the file, and whether each has become free since the last call.
+    /// Returns the file's free blocks, each with whether it was freed since the last call.
     pub(super) fn take_garbage(&mut self) -> Vec<(u64, bool)> {
         let free = self.free.iter().map(|at| (self.in_file(*at), self.blocks[*at].is_garbage)).collect();
         self.free.iter().for_each(|at| self.blocks[*at].is_garbage = false);
@@ -159,7 +162,8 @@ impl Index {
         }
     }
 
-    /// A free one, a new one, or by the clock one that was not read since the hand last passed.
+    /// Allocates a block: a free one, else a new one, else one evicted by the clock algorithm because it was not read
+    /// since the hand last passed it.
     fn take_free_block(&mut self) -> Option<usize> {
         if self.free.is_empty() && self.blocks.len() < self.capacity_blocks {
             self.hand = self.blocks.len();

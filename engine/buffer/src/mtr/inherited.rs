@@ -1,4 +1,5 @@
-//! On a clone: storage has no earlier version of an inherited page, so its first record holds all of it.
+//! Pages that a clone inherits from its source. The clone's storage has no earlier version of such a page, so its first
+//! record must be a full page image.
 
 use redoubt_error::PgResult;
 use redoubt_page::{Lsn, Op, PAGE_BYTES, PageId};
@@ -28,10 +29,11 @@ impl Mtr<'_> {
 }
 
 impl BufferPool {
-    /// Writes those of these pages to the volume that are still inherited. Returns the highest LSN that any of them has then.
+    /// Writes a full image of each of these pages that is still inherited. Returns the highest LSN among the pages
+    /// afterwards.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be read or written.
     pub fn take_over(&self, ids: &[PageId]) -> PgResult<Lsn> {
         self.fetch_ahead(ids, Access::Once);
         ids.iter().try_fold(Lsn::ZERO, |highest, id| {

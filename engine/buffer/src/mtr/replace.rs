@@ -6,13 +6,15 @@ use redoubt_page::{Lsn, Op, PAGE_BYTES, Page};
 use crate::pool::{Access, BufferPool};
 
 impl BufferPool {
-    /// Makes `image` the page's contents by a record that follows no earlier version, so that every copy can apply it.
-    /// Returns false, and writes nothing, if the page has changed after `read_at`. Either way the page is durable then.
+    /// Replaces the page's contents with `image`, using a record that depends on no earlier version, so that every copy
+    /// can apply it. Returns false and writes nothing if the page has changed after `read_at`. In both cases the page
+    /// is durable on return.
     ///
-    /// The caller has tried to pin the page before `read_at`, and still holds that pin. Otherwise a change could be missed.
+    /// The caller must have tried to pin the page before `read_at`, and must still hold that pin. Otherwise a change
+    /// could be missed.
     ///
     /// # Errors
-    /// `XX001` when the image is malformed, and the volume's errors.
+    /// `XX001` if the image is malformed, or any error from the volume.
     pub fn replace_page(&self, image: &Page, read_at: Lsn) -> PgResult<bool> {
         if !image.is_initialised() || image.validate().is_err() {
             let message = format!("the image of page {} is malformed", image.page_id());

@@ -1,4 +1,4 @@
-//! Which pages leave the pool, and how many it keeps.
+//! Clock-sweep eviction, and resizing of the pool.
 
 use super::{Access, BufferPool, MAX_USAGE, Slot, Table};
 use redoubt_page::Lsn;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl BufferPool {
-    /// How many of its pages were asked for since the last call. The others become the first to leave.
+    /// Returns the number of pages accessed since the last call. The other pages become the first candidates for
+    /// eviction.
     pub fn take_used_pages(&self) -> usize {
         let mut used = 0;
         for shard in &self.inner.shards {
@@ -21,9 +22,9 @@ impl BufferPool {
         used
     }
 
-    /// Keeps about so many pages from now on. Those beyond that leave now, if they may.
+    /// Sets the pool's capacity to about `pages`. Excess pages are evicted now if they are evictable.
     pub fn resize(&self, pages: usize) {
-        /// A shard is locked for no more than so many at a time.
+        /// The maximum number of pages evicted per acquisition of a shard's lock.
         const TOGETHER: usize = 64;
         let capacity = pages.div_ceil(self.inner.shards.len()).max(4);
         self.inner.shard_capacity.store(capacity, Ordering::Relaxed);
@@ -45,7 +46,8 @@ impl BufferPool {
 }
 
 impl Table {
-    /// Turns the clock until a frame may go; nothing when all are pinned, in use, or not durable yet.
+    /// Advances the clock hand to an evictable frame. Returns `None` if all frames are pinned, in use, or not yet
+    /// durable.
     pub(super) fn find_victim(&mut self, vdl: Lsn) -> Option<usize> {
         for _ in 0..self.slots.len() * (usize::from(MAX_USAGE) + 1) {
             let place = self.hand % self.slots.len();
@@ -67,7 +69,8 @@ impl Table {
         None
     }
 
-    /// The frame of a page that was wanted once, if there are more than `room` of them and nobody has come back to it.
+    /// Returns the slot of the scan ring's oldest page, if the ring has more than `ring_capacity` pages and that page
+    /// is evictable and has not been used again.
     pub(super) fn find_passed(&mut self, vdl: Lsn, room: usize) -> Option<usize> {
         if self.passing.len() <= room {
             return None;
@@ -100,7 +103,8 @@ impl Slot {
         }
     }
 
-    /// Reads of the page's copy do not pass here. Only pages that are much read have one.
+    /// Updates the usage count if the page's shared copy was read, since such reads bypass the slot. Only frequently
+    /// read pages have a copy.
     pub(super) fn count_use_of_copy(&self) {
         if self.frame.try_read().is_some_and(|contents| contents.copy_slot.take_use()) {
             self.is_used.store(true, Ordering::Relaxed);
@@ -108,8 +112,8 @@ impl Slot {
         }
     }
 
-    /// Whether nobody can reach the frame but through the table, which the caller has locked, and storage
-    /// can make the page again.
+    /// Whether the page can be evicted: only the table (which the caller has locked) references the frame, and storage
+    /// can reconstruct the page.
     pub(super) fn is_droppable(&self, vdl: Lsn) -> bool {
         Arc::strong_count(&self.frame) == 1 && self.frame.try_read().is_some_and(|page| page.lsn() <= vdl)
     }

@@ -1,8 +1,8 @@
-//! Reading pages that seldom change without a pin or a latch, and so without writing memory that other cores use.
+//! Reads of seldom-changed pages without a pin or a latch, and so without writing to memory that other cores use.
 //!
-//! Such a page gets an immutable copy, which all threads share and each finds through a table of its own. The frame
-//! withdraws the copy when it is latched for writing or leaves the pool. So whoever finds a copy current reads what it would
-//! have read under a latch at that moment.
+//! Such a page gets an immutable copy, which all threads share and which each finds through a thread-local table. The
+//! frame invalidates the copy when it is latched for writing or evicted. A thread that finds a valid copy therefore
+//! reads the same bytes that it would have read under a latch at that time.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -15,9 +15,10 @@ use redoubt_page::{Page, PageId};
 use super::{BufferPool, HITS, spread};
 use crate::{BlockNo, Count, Relation, Space};
 
-/// A page is copied after so many reads without a change. One that changes more often would not repay the copy.
+/// A page is copied after this many reads without a change. For a page that changes more often, the copy would cost
+/// more than it saves.
 const READS_BEFORE_COPY: u8 = 32;
-/// Entries of a thread's table. A page has one place there.
+/// The number of entries in a thread's table of copies. The table is direct-mapped.
 const KNOWN_COPIES: usize = 1024;
 
 thread_local! {
@@ -25,24 +26,24 @@ thread_local! {
 }
 
 struct Known {
-    /// Empty until the first is added.
+    /// The table's entries. Empty until the first copy is added.
     copies: Vec<Option<Arc<PageCopy>>>,
-    /// Goes round and frees those that were withdrawn.
+    /// A clock hand that sweeps the table and frees invalidated copies.
     hand: usize,
 }
 
-/// Aligned to keep it apart from its reference count.
+/// An immutable copy of a page. It is aligned so that it does not share a cache line with its reference count.
 #[repr(align(64))]
 struct PageCopy {
-    /// The numbers of its pool and its page.
+    /// The pool's ID and the page's ID.
     key: (u64, PageId),
     page: Page,
     is_current: AtomicBool,
-    /// It was read since the pool's clock last asked.
+    /// Whether the copy was read since the clock sweep last checked.
     is_used: AtomicBool,
 }
 
-/// A frame's copy, if it has one. Dropping this withdraws it.
+/// A frame's shared copy, if it has one. Dropping this invalidates the copy.
 #[derive(Default)]
 pub(crate) struct CopySlot {
     copy: OnceLock<Arc<PageCopy>>,
@@ -55,7 +56,7 @@ impl CopySlot {
         self.copy.get().is_some_and(|copy| copy.is_used.swap(false, Ordering::Relaxed))
     }
 
-    /// Counts a read of the latched `page`, and returns its copy if it has earned one.
+    /// Counts a read of the latched `page`, and returns its copy once it has been read often enough to have one.
     fn after_read(&self, key: (u64, PageId), page: &Page) -> Option<&Arc<PageCopy>> {
         let reads = self.reads.load(Ordering::Relaxed);
         if reads < READS_BEFORE_COPY {
@@ -98,11 +99,12 @@ impl Known {
 }
 
 impl Space {
-    /// Reads a block that is read far more often than changed, as it is at one moment during the call. It may be changed
-    /// while `read` runs, which is called once and must not use the pool. May block, so no latch may be held.
+    /// Reads a block that is read far more often than it is changed. `read` sees the block as it was at some point
+    /// during the call, and the block may change while `read` runs. `read` is called once and must not use the pool.
+    /// May block, so no latch may be held.
     ///
     /// # Errors
-    /// What the volume says, or `read`.
+    /// Returns any error from the volume or from `read`.
     #[inline]
     pub fn read_unlatched<T>(
         &self,

@@ -1,7 +1,7 @@
-//! Fetches of pages that will be wanted soon.
+//! Prefetching of pages that will be needed soon.
 //!
-//! Starting one sends the requests. It is finished by the first who wants one of its pages, or by the pool's own thread: a
-//! fetch that nobody finished would hold the read floor for ever.
+//! Starting a prefetch sends the requests. It is completed by the first thread that needs one of its pages, or else by
+//! the pool's background thread, because a fetch that is never completed would hold back the read floor forever.
 
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
@@ -14,15 +14,16 @@ use super::{Access, BufferPool, Fetching, Loading, ReadPoint};
 use crate::latch::PinnedPage;
 use crate::{PendingPages, Wait};
 
-/// Whoever wants one page waits for at most so many.
+/// The maximum number of pages in a batch. A thread that needs one page waits for its whole batch.
 const BATCH_PAGES: usize = 64;
 
-/// The way to the thread, once it was needed. Nothing if the system had no thread to give.
+/// The channel to the background thread that completes prefetches, started on first use. `None` if the thread could not
+/// be spawned.
 pub(super) type Finisher = OnceLock<Option<Sender<Arc<Loading>>>>;
 
-/// Pages that have `loading` entries, and have been asked for.
+/// A batch of pages that have `loading` entries and have been requested from storage.
 pub(super) struct Batch {
-    /// Each with whether replay keeps its records meanwhile.
+    /// The pages, each with whether replay buffers its records during the fetch.
     ids: Vec<(PageId, bool)>,
     point: ReadPoint,
     access: Access,
@@ -30,13 +31,13 @@ pub(super) struct Batch {
 }
 
 impl BufferPool {
-    /// Fetches pages together, but for those that are here or on their way. Whoever pins a page that could not be fetched
-    /// learns why. May block.
+    /// Fetches pages in batches, skipping those that are cached or already being fetched. Errors are ignored here, and
+    /// reported when the page is pinned. May block.
     pub fn fetch_ahead(&self, ids: &[PageId], access: Access) {
         uncharged(|| self.start_batches(ids, access).iter().for_each(|loading| self.await_loading(loading)));
     }
 
-    /// The same, but it returns once they are asked for. No latch may be held.
+    /// Like [`BufferPool::fetch_ahead`], but returns once the requests are sent. No latch may be held.
     pub fn start_fetch(&self, ids: &[PageId], access: Access) {
         uncharged(|| {
             for loading in self.start_batches(ids, access) {
@@ -48,7 +49,8 @@ impl BufferPool {
         });
     }
 
-    /// Pins a page that is cached or on its way, to see what to fetch next. That does not count as a use. May block.
+    /// Pins a page that is cached or being fetched, in order to decide what to prefetch next. This does not count as a
+    /// use of the page. May block.
     pub fn peek(&self, id: PageId) -> Option<PinnedPage> {
         let loading = self.shard(id).table.read().loading.get(&id).cloned();
         loading.inspect(|loading| self.await_loading(loading));
@@ -58,7 +60,7 @@ impl BufferPool {
         found.or_else(|| self.is_local(id).then(|| self.pin(id).ok())?)
     }
 
-    /// Returns when a fetch has ended.
+    /// Waits until a fetch has finished.
     pub(super) fn await_loading(&self, loading: &Loading) {
         if !uncharged(|| self.finish(loading)) {
             loading.event.blocking(|| loading.wait());
@@ -68,7 +70,7 @@ impl BufferPool {
     fn start_batches(&self, ids: &[PageId], access: Access) -> Vec<Arc<Loading>> {
         self.prefetch_from_file(ids);
         let mut missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
-        // Neighbours share a request.
+        // Sort the pages so that adjacent ones share a request.
         missing.sort_unstable();
         missing.dedup();
         let round_trip = self.next_round_trip();
@@ -85,7 +87,7 @@ impl BufferPool {
         missing.chunks(BATCH_PAGES).filter_map(start).collect()
     }
 
-    /// Makes the `loading` entry of a page that is neither here nor on its way.
+    /// Creates the `loading` entry of a page that is neither in the pool nor being fetched. Returns whether it did.
     fn claim(&self, id: PageId, loading: &Arc<Loading>) -> bool {
         let mut table = self.shard(id).table.write();
         let is_new = !table.places.contains_key(&id) && !table.loading.contains_key(&id);
@@ -93,7 +95,7 @@ impl BufferPool {
         is_new
     }
 
-    /// Waits for a batch and installs its pages. False if that is somebody else's job.
+    /// Waits for a batch and installs its pages. Returns false if another thread is responsible for that.
     fn finish(&self, loading: &Loading) -> bool {
         let Some(Batch { ids, point, access, pages }) = loading.batch.lock().take() else { return false };
         let _ending = loading.ending();

@@ -1,4 +1,4 @@
-//! Giving the pool its file cache, and carrying that over to the next process.
+//! Attaches the file cache to the pool, and preserves its content across restarts.
 
 use std::ops::Range;
 
@@ -8,24 +8,25 @@ use super::BufferPool;
 use crate::file_cache::{CacheFiles, CachedPage, FileCache};
 
 impl BufferPool {
-    /// Keeps the pages that are dropped from now on in a file of so many blocks. That holds only pages of this volume's
-    /// history, if any. Those in `saved` are not read before [`BufferPool::verify_file_cache`].
+    /// From now on, keeps evicted pages in a file cache of `capacity_blocks` blocks. Any pages already in the files
+    /// must come from this volume's history. The entries in `saved` are not read before
+    /// [`BufferPool::verify_file_cache`].
     ///
     /// # Panics
-    /// When it has a file cache already.
+    /// If the pool already has a file cache.
     pub fn set_file_cache(&self, files: CacheFiles, capacity_blocks: usize, saved: &[CachedPage]) {
         let cache = FileCache::new(files, capacity_blocks, saved);
         assert!(self.inner.file_cache.set(cache).is_ok(), "a pool has one file cache");
     }
 
-    /// Says whether the file cache is too large for the kernel to keep in memory.
+    /// Records whether the file cache is too large for the kernel to keep in memory.
     pub fn set_file_cache_exceeds_memory(&self, exceeds_memory: bool) {
         if let Some(cache) = self.inner.file_cache.get() {
             cache.set_exceeds_memory(exceeds_memory);
         }
     }
 
-    /// Whether a page is neither in memory nor on its way there. Never blocks.
+    /// Whether a page is neither in memory nor being loaded into memory. Never blocks.
     pub(crate) fn must_fetch(&self, id: PageId) -> bool {
         !self.is_cached_or_loading(id)
             && self.inner.file_cache.get().is_none_or(|cache| !cache.has_in_memory(id))
@@ -42,15 +43,16 @@ impl BufferPool {
         table.places.contains_key(&id) || table.loading.contains_key(&id)
     }
 
-    /// Decides on the saved pages, and returns how many stay. `is_current` must know all records that were appended before
-    /// the file cache was set. A page with a later one is in memory, or has replaced its entry as it left.
+    /// Keeps the saved file cache entries that are current, removes the others, and returns the number kept.
+    /// `is_current` must account for all records appended before the file cache was set. A page with a later record is
+    /// either in memory, or replaced its entry when it was evicted.
     pub fn verify_file_cache(&self, is_current: &dyn Fn(PageId, Lsn) -> bool) -> usize {
         self.inner.file_cache.get().map_or(0, |cache| cache.verify(is_current))
     }
 
-    /// A durable position, and the pages in the file that lack no record up to there.
+    /// Returns a durable LSN, and the pages in the file cache that include all their records up to that LSN.
     pub fn checkpoint_file_cache(&self) -> (Lsn, Vec<CachedPage>) {
-        // Taken first: a page that is current when it is looked at can change only above it.
+        // Read the VDL first: a page that is current when it is checked can only change at a higher LSN.
         let vdl = self.vdl();
         let current = |id| {
             let table = self.shard(id).table.read();
@@ -62,7 +64,8 @@ impl BufferPool {
         (vdl, self.file_cached_pages().into_iter().filter_map(current).collect())
     }
 
-    /// The runs of free blocks that have grown since the last call. Clearing a block that is in use again costs a miss.
+    /// Returns the runs of free blocks that have grown since the last call. Punching a hole in a block that is in use
+    /// again only costs a cache miss.
     pub fn take_free_file_blocks(&self) -> Vec<Range<u64>> {
         self.inner.file_cache.get().map(FileCache::take_garbage).unwrap_or_default()
     }

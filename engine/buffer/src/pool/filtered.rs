@@ -1,4 +1,4 @@
-//! Pages that storage has filtered. They go past the pool.
+//! Reads of pages filtered by the storage nodes. Such pages bypass the pool.
 
 use redoubt_error::PgResult;
 use redoubt_interrupts::memory;
@@ -8,16 +8,18 @@ use super::BufferPool;
 use crate::{Count, Filtering, Wait};
 
 impl BufferPool {
-    /// What a filter leaves of each page. Nothing for one that is cached or could not be read: the caller pins that. May block.
+    /// Returns each page with only the rows that pass the filter, or `None` for a page that is cached or could not be
+    /// read, which the caller must pin instead. May block.
     ///
     /// # Errors
-    /// When the statement is to end: a scan that gets no rows would not notice.
+    /// Fails if the statement is interrupted. A scan that gets no rows would not otherwise check for interrupts.
     pub fn read_filtered(&self, ids: &[PageId], filtering: &Filtering) -> PgResult<Vec<Option<Page>>> {
         redoubt_interrupts::check()?;
         let missing: Vec<PageId> = ids.iter().copied().filter(|id| !self.is_local(*id)).collect();
         let mut pages = Vec::new();
         if !missing.is_empty() {
-            // Taken after the look: a page that was not here has no earlier change above this point.
+            // The read point is taken after the cache lookup: a page that was not cached has no earlier change above
+            // this point.
             let point = self.begin_read();
             let read = || self.inner.volume.read_filtered(&missing, point.at, filtering);
             pages = Wait::PageFetch.blocking(|| memory::uncharged(read));

@@ -1,4 +1,4 @@
-//! What `pg_buffercache` asks of the pool.
+//! Inspection of the pool, for `pg_buffercache`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,16 +7,16 @@ use redoubt_page::PageId;
 
 use super::{BufferPool, Slot};
 
-/// A page in memory.
+/// The state of one page in the pool.
 #[derive(Clone, Copy)]
 pub struct BufferState {
-    /// Which.
+    /// The page's ID.
     pub id: PageId,
-    /// How often the clock will pass it over.
+    /// The page's usage count: the number of clock sweeps that it will survive unused.
     pub usage: u8,
-    /// How many pins it has.
+    /// The number of pins on the page.
     pub pins: usize,
-    /// It is being changed, or its last change is not durable yet.
+    /// Whether the page is being changed, or its last change is not yet durable.
     pub is_dirty: bool,
 }
 
@@ -38,7 +38,7 @@ impl BufferPool {
         all
     }
 
-    /// Drops a page from memory; false if it is absent, pinned or dirty.
+    /// Evicts a page. Returns false if it is absent, pinned or dirty.
     pub fn evict(&self, id: PageId) -> bool {
         let mut table = self.shard(id).table.write();
         let place = table.places.get(&id).copied();

@@ -1,7 +1,7 @@
-//! Prefetching cached pages into the processor's cache.
+//! Prefetches cached pages into the CPU cache.
 //!
-//! The way from a page's number to one of its items has seven loads that depend on each other. In a large pool each
-//! waits for memory. Taking one step for several pages before the next lets these waits overlap.
+//! Getting from a page number to one of the page's items takes seven dependent loads. In a large pool, each of them
+//! misses the CPU cache. Doing each step for several pages before the next step lets these misses overlap.
 
 use std::array::from_fn;
 use std::hint::black_box;
@@ -12,11 +12,11 @@ use redoubt_page::PageId;
 use super::BufferPool;
 
 impl BufferPool {
-    /// About as many loads as a processor keeps in flight.
+    /// The number of pages prefetched together: about as many loads as a CPU keeps in flight.
     pub const PREFETCH_PAGES: usize = 16;
 
-    /// Loads the first [`Self::PREFETCH_PAGES`] of these items, given by page and slot. It counts as no use of the
-    /// pages. Locks are only tried: a page that is absent or busy is skipped.
+    /// Loads the first [`Self::PREFETCH_PAGES`] of these items, given by page and slot, into the CPU cache. This does
+    /// not count as a use of the pages. It never waits for a lock: a page that is absent or busy is skipped.
     pub fn prefetch_items(&self, mut items: impl Iterator<Item = (PageId, u16)>) {
         let items = batch(|_| items.next());
         let tables = batch(|at| self.shard(items[at]?.0).table.try_read());

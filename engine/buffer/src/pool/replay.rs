@@ -1,4 +1,4 @@
-//! A reader's pool: pages change by the writer's records instead of by mini-transactions.
+//! Log replay in a reader's pool, where pages are changed by the writer's records instead of by mini-transactions.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -16,13 +16,13 @@ pub(super) struct Replay {
     is_on: AtomicBool,
     /// Held while records are applied and while a page is installed; README, rule 7.
     pub(super) core: Mutex<ReaderCore>,
-    /// The position of the pages in memory. Snapshots may be behind it.
+    /// The LSN up to which records have been applied to the pages in memory. Snapshots may be behind it.
     applied: AtomicU64,
     map_changes: AtomicU64,
 }
 
 impl Replay {
-    /// The reader's machine, unless this is the writer.
+    /// Locks the reader's replay state. Returns `None` on the writer.
     pub(super) fn lock(&self) -> Option<MutexGuard<'_, ReaderCore>> {
         self.is_on.load(Ordering::Acquire).then(|| self.core.lock())
     }
@@ -33,13 +33,13 @@ impl Replay {
 }
 
 impl BufferPool {
-    /// Makes a new pool a reader's, at its volume's position.
+    /// Puts a new pool into replay mode, starting at its volume's VDL.
     pub fn begin_replay(&self) {
         *self.inner.replay.core.lock() = ReaderCore::new(self.vdl());
         self.inner.replay.is_on.store(true, Ordering::Release);
     }
 
-    /// The reader has become the writer.
+    /// Ends replay mode when the reader is promoted to writer.
     pub fn end_replay(&self) {
         self.inner.replay.is_on.store(false, Ordering::Release);
     }
@@ -54,15 +54,15 @@ impl BufferPool {
         self.inner.replay.applied() > Lsn::ZERO
     }
 
-    /// A number that changes before replay changes any visibility map.
+    /// Returns a counter that is increased before replay changes any visibility map.
     pub fn replayed_map_changes(&self) -> u64 {
         self.inner.replay.map_changes.load(Ordering::SeqCst)
     }
 
-    /// Applies the writer's records up to `vdl`. `observe` sees them before any page is read as of `vdl`.
+    /// Applies the writer's records up to `vdl`. `observe` is called with them before any page is read as of `vdl`.
     ///
     /// # Errors
-    /// `XX001` when they are not the next ones, or do not fit. The pool must not be used further.
+    /// `XX001` if the records are out of sequence or cannot be applied. The pool must not be used afterwards.
     pub fn replay(&self, records: &[u8], vdl: Lsn, observe: impl FnOnce(&[RecordRef<'_>])) -> PgResult<()> {
         let mut core = self.inner.replay.lock().expect("only a reader replays");
         let accepted = core.accept(records, vdl).map_err(broken)?;
@@ -84,7 +84,7 @@ impl BufferPool {
             }
         }
         let mut latches = latch_all(&mut pins);
-        // Of a page that is not here the kind is not known.
+        // The kind of an uncached page is unknown, so it may be a visibility map page.
         if latches.len() < mtr.len() || latches.iter().any(|page| page.guard.kind() == kinds::VISIBILITY_MAP)
         {
             self.inner.replay.map_changes.fetch_add(1, Ordering::SeqCst);
@@ -101,7 +101,8 @@ impl BufferPool {
     }
 }
 
-/// Records do not say in which order their pages are latched, so only the first latch is waited for.
+/// Latches all the pages. Records do not give the latching order, so to avoid deadlock this waits only for the first
+/// latch, and retries if another one is busy.
 fn latch_all(pins: &mut [PinnedPage]) -> Vec<WriteLatch> {
     loop {
         let Some((first, others)) = pins.split_first() else { return Vec::new() };

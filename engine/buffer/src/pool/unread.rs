@@ -8,8 +8,9 @@ use crate::latch::PinnedPage;
 use crate::mtr::Mtr;
 
 impl BufferPool {
-    /// Pins a page without fetching it: one that is not here is installed as absent. The caller must discard or replace it.
-    /// That cannot fail any more, since it has begun the mini-transaction. May block, so it has no latch yet.
+    /// Pins a page without fetching it: a page that is not in the pool is installed as absent. The caller must then
+    /// discard or replace it, which cannot fail because its mini-transaction has already begun. May block, so the
+    /// caller must not hold a latch yet.
     pub(crate) fn pin_unread(&self, _begun: &Mtr<'_>, id: PageId, access: Access) -> PinnedPage {
         loop {
             let table = self.shard(id).table.write();
@@ -24,7 +25,7 @@ impl BufferPool {
         }
     }
 
-    /// Drops those of these pages that are blank and may be dropped.
+    /// Evicts those of the pages that are blank and evictable.
     pub(crate) fn drop_blank(&self, ids: &[PageId]) {
         let vdl = self.vdl();
         for id in ids {

@@ -1,5 +1,5 @@
-//! What a backtrack notes on the control page. It puts pages back as they were, in many mini-transactions and with no
-//! engine running.
+//! The state that a backtrack records on the control page. A backtrack restores pages to earlier versions, in many
+//! mini-transactions and while no engine is running.
 
 use redoubt_error::{PgError, PgResult, code};
 use redoubt_page::{Lsn, Page, apply_op};
@@ -7,10 +7,10 @@ use redoubt_page::{Lsn, Page, apply_op};
 use crate::fields::u64_at;
 use crate::space::control::{AT_BACKTRACK_ORIGIN, AT_NEW_BRANCH, AT_TOUCHED_PAGES, patch_u64};
 
-/// Where the volume was last whole, if this control page is of the middle of a backtrack.
+/// If this control page shows a backtrack in progress, returns the last LSN at which the volume was consistent.
 ///
 /// # Errors
-/// When it is no control page.
+/// Fails if the page is not a control page.
 pub fn backtrack_origin(control: &Page) -> PgResult<Option<Lsn>> {
     if control.special().len() < AT_TOUCHED_PAGES + 8 {
         return Err(super::damaged(control.page_id(), "it is not a control page"));
@@ -18,11 +18,12 @@ pub fn backtrack_origin(control: &Page) -> PgResult<Option<Lsn>> {
     Ok(Some(Lsn::new(u64_at(control.special(), AT_BACKTRACK_ORIGIN))).filter(|lsn| *lsn > Lsn::ZERO))
 }
 
-/// Says in an image of the control page whether a backtrack is under way, and that any page below `touched_pages` may have
-/// had records, although its extent is fresh again. The history branches with the same record.
+/// Records in an image of the control page whether a backtrack is in progress, and that any page below `touched_pages`
+/// may have log records even though its extent counts as unused again. Also sets the new-branch flag, so that the
+/// history branches with the same record.
 ///
 /// # Panics
-/// When it is no control page.
+/// If the page is not a control page.
 pub fn note_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u64) {
     for (at, value) in [
         (AT_BACKTRACK_ORIGIN, origin.map_or(0, Lsn::get)),
@@ -33,7 +34,7 @@ pub fn note_backtrack(control: &mut Page, origin: Option<Lsn>, touched_pages: u6
     }
 }
 
-/// Refuses a volume whose pages are of two moments.
+/// Fails if a backtrack was interrupted, leaving the volume with pages from two points in time.
 pub(super) fn check_whole(control: &Page) -> PgResult<()> {
     let Some(origin) = backtrack_origin(control)? else { return Ok(()) };
     let message = format!(

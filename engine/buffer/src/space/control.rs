@@ -1,4 +1,4 @@
-//! The control page: what must survive any crash and belongs to no relation.
+//! The control page, which holds durable state that belongs to no relation.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -28,46 +28,47 @@ pub(super) const AT_FRONTIER: usize = 56;
 pub(super) const AT_FREE_HEAD: usize = 64;
 const AT_REGISTERS: usize = 72;
 const REGISTERS: usize = 8;
-/// In the place of register 1.
+/// The count of exclusive commits uses the space of register 1.
 const AT_EXCLUSIVE_COMMITS: usize = AT_REGISTERS + 8;
 pub(super) const AT_NEW_BRANCH: usize = AT_REGISTERS + Register::NewBranch as usize * 8;
-/// In the places of registers 6 and 7.
+/// The two backtrack fields use the space of registers 6 and 7.
 pub(super) const AT_BACKTRACK_ORIGIN: usize = AT_REGISTERS + 6 * 8;
 pub(super) const AT_TOUCHED_PAGES: usize = AT_REGISTERS + 7 * 8;
 const SPECIAL_BYTES: usize = AT_REGISTERS + REGISTERS * 8;
 
-/// A kind of id that is given out in order and must never be given out twice.
+/// A kind of ID with a durable reserved limit. Such IDs are assigned in order and must never be assigned twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ceiling {
     /// Transaction ids.
     Xid = 0,
     /// Object ids.
     Oid = 1,
-    /// Numbers of relation storage.
+    /// Relation storage numbers (`relfilenode`).
     RelNode = 2,
 }
 
-/// A number on the control page that upper layers own.
+/// A value on the control page that belongs to a higher layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Register {
-    /// Which version of the bootstrap facts the catalog was made from; 0 while it is not complete.
+    /// The version of the bootstrap data that the catalog was created from, or 0 while bootstrap is incomplete.
     CatalogVersion = 0,
-    /// 1 from a branch of the history until a writer has marked slots and subscriptions.
+    /// 1 from the time the history branches until a writer has marked the replication slots and subscriptions as
+    /// branched.
     NewBranch = 2,
-    /// A checksum of the facts that the catalogs were last compared with; 0 if they never were.
+    /// A checksum of the bootstrap data that the catalogs were last compared with, or 0 if they never were.
     CatalogFacts = 3,
     /// A bit for each migration from older formats that is complete in all databases.
     Migrations = 4,
-    /// The major version of PostgreSQL that the catalogs are of, and an upgrade that is under way.
+    /// The PostgreSQL major version of the catalogs, and any upgrade in progress.
     PostgresVersion = 5,
 }
 
-/// The control page's numbers, kept in memory beside the pinned page.
+/// The pinned control page, with its values cached in memory.
 pub(super) struct Control {
     page: PinnedPage,
     system_identifier: u64,
     numbers: Mutex<Numbers>,
-    /// The last one that this instance has appended.
+    /// The last time mark that this instance appended.
     time_mark_us: AtomicI64,
 }
 
@@ -86,7 +87,7 @@ pub(super) fn format(pool: &BufferPool, system_identifier: u64) -> PgResult<()> 
     put(AT_MAGIC, MAGIC);
     put(AT_FORMAT, u64::from(FORMAT_VERSION));
     put(AT_SYSTEM_IDENTIFIER, system_identifier);
-    // The first ids that may be given out: PostgreSQL's FirstNormalTransactionId and FirstNormalObjectId.
+    // The first IDs that may be assigned: PostgreSQL's FirstNormalTransactionId and FirstNormalObjectId.
     let first_node = u64::from(super::FIRST_ORDINARY_NODE);
     for (which, value) in [3, u64::from(FIRST_NORMAL_OID), first_node].iter().enumerate() {
         put(AT_CEILINGS + which * 8, *value);
@@ -184,7 +185,7 @@ impl Control {
 
     pub(super) fn mark_time(&self, pool: &BufferPool, time_us: i64) -> PgResult<()> {
         self.put(pool, AT_TIME_MARK, time_us.cast_unsigned())?;
-        // Only now, so that whoever relies on this mark appends behind it.
+        // Publish the mark only after appending it, so that a thread that relies on it appends its own records later.
         self.time_mark_us.store(time_us, Ordering::Release);
         Ok(())
     }
@@ -202,13 +203,14 @@ impl Control {
     }
 }
 
-/// How many pages a volume has ever used, by its control page.
+/// Returns how many pages a volume has ever used, according to its control page.
 pub fn pages_in_use(control: &redoubt_page::Page) -> u64 {
     (u64_at(control.special(), AT_FRONTIER) * super::EXTENT_PAGES)
         .max(u64_at(control.special(), AT_TOUCHED_PAGES))
 }
 
-/// The time of a record of [`super::Space::mark_time`]. An image of the page is none: its mark is an old one.
+/// Returns the time in a record written by [`super::Space::mark_time`], or `None` for other records. A full image of
+/// the control page does not count, because its time mark is an old one.
 pub fn time_mark_us(record: &RecordRef<'_>) -> Option<i64> {
     match record.ops().next().filter(|_| record.page_id() == CONTROL_PAGE)? {
         Op::PatchBytes { target: PatchTarget::Special, offset, bytes }

@@ -1,7 +1,7 @@
-//! The relation directory: from a relation's number to its root page.
+//! The relation directory, which maps a relation's storage number to its root page.
 //!
-//! Its pages are chained and read whole when the volume is opened; look-ups then need no page. An entry of 32
-//! bytes is at least 240 to the page, so ten thousand relations are forty pages. A reader reads again only the
+//! Its pages form a chain that is read completely when the volume is opened, so lookups need no page access. An entry
+//! has 32 bytes and a page holds at least 240, so ten thousand relations take forty pages. A reader rereads only the
 //! pages that have changed.
 
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use crate::space::extents::{TAKING_BYTES, TAKING_RECORDS, Taking};
 use crate::space::relation::{FRESH, ROOT_SPECIAL_BYTES, Relation};
 use crate::space::{EXTENT_PAGES, Fate, Fork, RelKey, RelNode, Space, damaged};
 
-/// The head of the chain, in the control page's extent.
+/// The first page of the directory's chain. It is in the same extent as the control page.
 pub(super) const FIRST_DIRECTORY_PAGE: PageId = PageId::new(1);
 
 const AT_NODE: usize = 0;
@@ -33,12 +33,12 @@ const ENTRY_BYTES: usize = 32;
 const FIRST_KEY: RelKey = RelKey::main(RelNode(0));
 const LAST_KEY: RelKey = RelKey { node: RelNode(u32::MAX), fork: Fork::ALL[Fork::ALL.len() - 1] };
 
-/// One relation fork as the directory knows it.
+/// The directory entry of one relation fork.
 pub(super) struct Entry {
     pub(super) root: PageId,
-    /// The transaction whose failure undoes the creation; 0 when that is settled.
+    /// The transaction whose abort would undo the creation, or 0 if the creation is final.
     creator: u64,
-    /// The last transaction that dropped it; 0 when none has, or it failed.
+    /// The last transaction that dropped the fork, or 0 if there is none or it aborted.
     dropper: u64,
     pub(super) page: PageId,
     pub(super) slot: u16,
@@ -50,7 +50,7 @@ impl Entry {
         self.creator
     }
 
-    /// Its items in [`Directory::unsettled`].
+    /// Returns this entry's items in [`Directory::unsettled`].
     fn unsettled(&self, key: RelKey) -> impl Iterator<Item = (u64, RelKey)> + use<> {
         [self.creator, self.dropper].into_iter().filter(|xid| *xid != 0).map(move |xid| (xid, key))
     }
@@ -60,30 +60,30 @@ impl Entry {
 #[derive(Default)]
 pub(super) struct Directory {
     entries: FxHashMap<RelKey, Entry>,
-    /// Whose roots pages are.
+    /// The relation fork that each root page belongs to.
     roots: FxHashMap<PageId, RelKey>,
-    /// In the order of the chain.
+    /// The directory's pages, in chain order.
     pages: Vec<KnownPage>,
     /// Positions in `pages`.
     positions: FxHashMap<PageId, usize>,
-    /// The positions of the pages that may have room for an entry.
+    /// The positions of the pages that may have free space for an entry.
     with_room: BTreeSet<usize>,
-    /// The entries' creators and droppers other than 0, each with the entry's key.
+    /// The nonzero creating and dropping transactions of all entries, each paired with its entry's key.
     unsettled: BTreeSet<(u64, RelKey)>,
-    /// The relations whose main forks have gone since [`Directory::take_removed`].
+    /// The relations whose main forks were removed since the last call of [`Directory::take_removed`].
     removed: Vec<RelNode>,
 }
 
 struct KnownPage {
     id: PageId,
-    /// The entries that it had when it was last read. Only readers use them.
+    /// The keys of the page's entries when it was last read. Only readers use them.
     keys: Vec<RelKey>,
 }
 
-/// What a page of the directory holds.
+/// The decoded content of a directory page.
 pub(super) struct PageContent {
     id: PageId,
-    /// In the order of their slots.
+    /// The entries, in slot order.
     entries: Vec<(RelKey, Entry)>,
     has_room: bool,
     next: Option<PageId>,
@@ -104,7 +104,7 @@ impl PageContent {
         Ok(Self { id, entries, has_room: page.fits(ENTRY_BYTES), next })
     }
 
-    /// Reads the chain from `next` to its end. `is_known` tells the pages before that.
+    /// Reads the chain from `next` to its end. `is_known` identifies the pages before `next`, to detect a cycle.
     fn read_chain(
         pool: &BufferPool,
         mut next: Option<PageId>,
@@ -122,7 +122,7 @@ impl PageContent {
         Ok(pages)
     }
 
-    /// Whether it still has this entry, for the same storage.
+    /// Whether the page still contains this entry, with the same root page.
     fn has(&self, key: RelKey, entry: &Entry) -> bool {
         let at = self.entries.binary_search_by_key(&entry.slot, |(_, own)| own.slot);
         at.is_ok_and(|at| self.entries[at].0 == key && self.entries[at].1.root == entry.root)
@@ -136,7 +136,8 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Takes over what these pages hold now, and returns the keys that are new. Open relations keep their handles.
+    /// Updates the directory from the current content of these pages, and returns the new keys. Open relations keep
+    /// their handles.
     pub(super) fn update(&mut self, pages: Vec<PageContent>) -> PgResult<Vec<RelKey>> {
         // All removals come first: a key or a root may have been used again on another page.
         for page in &pages {
@@ -198,19 +199,19 @@ impl Directory {
         self.entries.keys().copied().collect()
     }
 
-    /// The first transaction above `xid` whose creations or removals are not settled.
+    /// Returns the first transaction above `xid` whose creations or drops are not final yet.
     pub(super) fn next_unsettled(&self, xid: u64) -> Option<u64> {
         let above = (Bound::Excluded((xid, LAST_KEY)), Bound::Unbounded);
         self.unsettled.range(above).next().map(|(xid, _)| *xid)
     }
 
-    /// The forks that a transaction has created or dropped, as far as that is not settled.
+    /// Returns the forks whose creation or drop by this transaction is not final yet.
     pub(super) fn unsettled_of(&self, xid: u64) -> Vec<RelKey> {
         self.unsettled.range((xid, FIRST_KEY)..=(xid, LAST_KEY)).map(|(_, key)| *key).collect()
     }
 
-    /// Applies the fate of a transaction that has ended to one fork. Returns whether the fork is to be freed; otherwise its
-    /// entry forgets the transaction.
+    /// Applies a finished transaction's outcome to one fork. Returns whether the fork must be freed. If not, the
+    /// transaction is cleared from the fork's entry.
     pub(super) fn settle(&mut self, key: RelKey, xid: u64, fate: Fate) -> bool {
         let Some(&Entry { creator, dropper, .. }) = self.find(key) else { return false };
         let is_unowned = xid == if fate == Fate::Aborted { creator } else { dropper };
@@ -253,7 +254,7 @@ impl Directory {
     }
 }
 
-/// On a reader: reads those of the `changed` pages that are the directory's, and what has been chained to its end.
+/// On a reader, reads the directory pages among `changed`, and any pages appended to the chain.
 pub(super) fn read_changed(space: &Space, changed: &[PageId]) -> PgResult<Vec<PageContent>> {
     let (own, last) = {
         let directory = space.directory.read();
@@ -327,8 +328,8 @@ pub(super) fn create_relation(space: &Space, key: RelKey, creator: u64) -> PgRes
     Ok(relation)
 }
 
-/// A directory page with room for an entry, if there is one. The caller holds the allocator's lock, under
-/// which alone entries come and go.
+/// Returns a directory page with free space for an entry, if there is one. The caller must hold the allocator's lock,
+/// which is required to add or remove entries.
 fn page_with_room(space: &Space) -> PgResult<Option<PageId>> {
     loop {
         let (at, id) = {
@@ -345,7 +346,7 @@ fn page_with_room(space: &Space) -> PgResult<Option<PageId>> {
     }
 }
 
-/// Chains one more page to the directory: the next one of the last page's extent, or the first of a new one.
+/// Appends a page to the directory's chain: the next page of the last page's extent, or the first page of a new extent.
 fn add_page(space: &Space, allocator: &mut super::Allocator) -> PgResult<PageId> {
     let pool = &space.pool;
     let last = space.directory.read().last_page();

@@ -1,6 +1,8 @@
-//! Telling storage which pages hold nothing: those of free extents, and blocks cut from either end of a relation.
+//! Discards unused pages so that storage can reclaim them: the pages of free extents, and blocks truncated from either
+//! end of a relation.
 //!
-//! Pages are discarded in the mini-transaction that records it, so after a crash the work goes on where it stood.
+//! Pages are discarded in the same mini-transaction that records the progress, so the work resumes at the same point
+//! after a crash.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -17,17 +19,18 @@ use crate::latch::PinnedPage;
 use crate::mtr::{Latched, Mtr};
 use crate::pool::Access;
 
-/// Pages that one mini-transaction discards, beside the one that records it.
+/// The number of pages that one mini-transaction discards, not counting the page that records the progress.
 const MTR_PAGES: BlockNo = MAX_MTR_PAGES as BlockNo - 1;
 const MTR_BYTES: usize = 256;
-/// Mini-transactions between waits. Their pages stay in the pool until they are durable.
+/// The number of mini-transactions between waits for durability. Their pages stay in the pool until they are durable.
 const BATCH: usize = 32;
 
 impl Space {
-    /// Discards some free extents that storage still keeps, and waits until that is durable. Returns whether more may be left.
+    /// Discards some free extents that still take space in storage, and waits until that is durable. Returns whether
+    /// more may be left.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be read or written.
     pub fn discard_free_extents(&self) -> PgResult<bool> {
         let (mut discarded, mut end) = (Vec::new(), Lsn::ZERO);
         for _ in 0..BATCH {
@@ -40,11 +43,11 @@ impl Space {
         Ok(self.allocator.lock().next_to_search().is_some())
     }
 
-    /// Cuts a relation to `nblocks` blocks. Those that go become blank; its extents stay its own. The caller sees to it
-    /// that nobody uses them.
+    /// Truncates a relation to `nblocks` blocks. The removed blocks are discarded, but the relation keeps its extents.
+    /// The caller must ensure that the blocks are not in use.
     ///
     /// # Errors
-    /// What the volume says. Some of the blocks may have gone by then.
+    /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
     pub fn truncate(&self, relation: &Relation, nblocks: BlockNo) -> PgResult<()> {
         let _tail = relation.tail.lock();
         let mut mtrs = 0_usize;
@@ -61,17 +64,19 @@ impl Space {
         Ok(())
     }
 
-    /// Gives up the blocks below `end` of a relation that is never dropped or truncated. Their pages become blank, and later
-    /// its new blocks: whoever reads a block meanwhile must be able to tell from the page which one it is.
+    /// Removes the blocks below `end` from a relation that is never dropped or truncated at its end. Their pages are
+    /// discarded and later reused for new blocks, so a concurrent reader must be able to tell from a page's content
+    /// which block it is.
     ///
     /// # Errors
-    /// What the volume says. Some of the blocks may have gone by then.
+    /// Fails if the volume cannot be read or written. Some of the blocks may have been removed by then.
     pub fn cut_front(&self, relation: &Relation, end: BlockNo) -> PgResult<()> {
         while relation.first_block() < end {
             let _tail = relation.tail.lock();
             let start = relation.first_block();
             let first = end.clamp(start, start.saturating_add(MTR_PAGES));
-            // They are read until the cut commits, so none may be installed as absent before.
+            // The blocks may be read until the truncation commits, so pin them to keep them from being installed as
+            // absent earlier.
             let _pins = (start..first)
                 .map(|block| self.pool.pin_for(relation.page_of_unchecked(&self.pool, block)?, Access::Once))
                 .collect::<PgResult<Vec<_>>>()?;
@@ -81,7 +86,7 @@ impl Space {
         Ok(())
     }
 
-    /// Discards blocks and patches the root. The caller commits.
+    /// Discards blocks and patches the root page. The caller commits the returned MTR.
     fn cut(
         &self,
         relation: &Relation,
@@ -109,10 +114,11 @@ impl Space {
         owner
     }
 
-    /// One mini-transaction's worth of free extents.
+    /// Discards as many free extents as fit in one mini-transaction.
     fn discard_some(&self, discarded: &mut Vec<PageId>) -> PgResult<Lsn> {
         self.pool.throttle()?;
-        // Before the lock: sessions that wait for that cannot be cancelled.
+        // Begin the MTR before taking the allocator's lock, because sessions that wait for that lock cannot be
+        // cancelled.
         let mut mtr = self.pool.begin_mtr(MAX_MTR_PAGES, MTR_BYTES)?;
         let mut allocator = self.allocator.lock();
         let Some((list, extents)) = self.find_undiscarded(&mut allocator)? else { return Ok(Lsn::ZERO) };
@@ -120,7 +126,8 @@ impl Space {
         discarded.extend(extents.iter().flat_map(|extent| extent.pages.clone()).map(PageId::new));
         let list = self.discard_under(&mut mtr, &list, &discarded[start..]);
         for FreeExtent { target, entry, .. } in extents {
-            // Only the byte that changes: eight at the start of a special area would look like a commit to the archive.
+            // Patch only the byte that changes: the archive would mistake an eight-byte patch at the start of a special
+            // area for a commit.
             mtr.change(
                 list,
                 &Op::PatchBytes { target, offset: 7, bytes: &(entry | DISCARDED).to_le_bytes()[7..] },
@@ -129,7 +136,8 @@ impl Space {
         Ok(mtr.commit())
     }
 
-    /// Searches one page of the free list. If it has nothing to discard, the next call searches another.
+    /// Searches one page of the free list for extents to discard. If there are none, the next call searches another
+    /// page.
     fn find_undiscarded(&self, allocator: &mut Allocator) -> PgResult<Option<(PinnedPage, Vec<FreeExtent>)>> {
         let Some(number) = allocator.next_to_search() else { return Ok(None) };
         let id = PageId::try_new(number).ok_or_else(|| damaged(PageId::new(0), "free list"))?;
@@ -147,7 +155,7 @@ impl Space {
 }
 
 impl Allocator {
-    /// Extents were put on the free list, which begins at `head` now.
+    /// Records that extents were added to the free list, which now begins at `head`.
     pub(super) fn note_freed(&mut self, head: u64) {
         self.undiscarded.extend([self.free_head, head].into_iter().filter(|page| *page != 0));
         self.free_head = head;
@@ -158,14 +166,14 @@ impl Allocator {
     }
 }
 
-/// Pages to discard, and the number on the list's page that is marked for them.
+/// A free extent to discard: its pages, and the free list entry that is then marked as discarded.
 struct FreeExtent {
     pages: Range<u64>,
     target: PatchTarget,
     entry: u64,
 }
 
-/// As many as one mini-transaction takes.
+/// Returns the extents on a free list page that are not discarded yet, up to as many as fit in one mini-transaction.
 fn undiscarded_on(list: &Page) -> PgResult<Vec<FreeExtent>> {
     if list.kind() != kinds::FREE_EXTENTS || list.special().len() != 8 {
         return Err(damaged(list.page_id(), "it is not a page of the free list"));

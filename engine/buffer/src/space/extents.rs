@@ -1,6 +1,6 @@
-//! Taking extents from the free list or the frontier, and attaching them to relations.
+//! Allocates extents, from the free list or the unused end of the volume, and attaches them to relations.
 //!
-//! Taking and attaching is one mini-transaction: an extent always has exactly one owner.
+//! Allocating and attaching happen in one mini-transaction, so an extent always has exactly one owner.
 
 use std::collections::BTreeSet;
 
@@ -19,19 +19,20 @@ use crate::space::{BlockNo, EXTENT_PAGES, Space, damaged};
 /// Extent numbers that one page of the free list holds.
 pub(super) const FREE_PAGE_EXTENTS: u16 = FANOUT as u16;
 
-/// Set in an entry of the free list when the extent's pages are blank. In a list page's pointer to the next one, it says
-/// that of the rest of the page's own extent.
+/// A flag in a free list entry, set if the extent's pages have been discarded. In a list page's next pointer, it refers
+/// to the other pages of that list page's own extent.
 pub(super) const DISCARDED: u64 = FRESH;
 
-/// What the control page says about free extents, kept in memory under the allocator's lock.
+/// The control page's state of free extents, cached in memory under the allocator's lock.
 pub(super) struct Allocator {
     /// The first extent that was never used.
     pub(super) frontier: u64,
     /// The first page of the free list; 0 when there is none.
     pub(super) free_head: u64,
-    /// The page of the list from which on it has not been searched for extents to discard since the opening; 0 at its end.
+    /// The first page of the part of the free list that has not been searched for extents to discard since startup, or
+    /// 0 if all has been searched.
     pub(super) unsearched: u64,
-    /// Pages of the list that have gained extents since.
+    /// The free list pages that have gained extents since startup and may have some to discard.
     pub(super) undiscarded: BTreeSet<u64>,
 }
 
@@ -47,9 +48,9 @@ impl Allocator {
     }
 }
 
-/// Extents about to be taken: decided before any latch, written down by [`Taking::apply`].
+/// A planned allocation of extents. It is planned before any latch is taken, and logged by [`ExtentAllocation::apply`].
 pub(super) struct Taking {
-    /// Entries for the new owner, fresh bit included.
+    /// The extent map entries for the new owner, including the `FRESH` bit.
     pub(super) entries: Vec<u64>,
     frontier: u64,
     free_head: u64,
@@ -57,13 +58,13 @@ pub(super) struct Taking {
     shortened: Option<(PinnedPage, u16)>,
 }
 
-/// Room that [`Taking::apply`] needs in its MTR.
+/// The number of records that [`ExtentAllocation::apply`] needs in its MTR.
 pub(super) const TAKING_RECORDS: usize = 2;
 pub(super) const TAKING_BYTES: usize = 64;
 
 impl Taking {
-    /// Decides where `count` extents come from. The caller holds the allocator's lock until it has called
-    /// [`Taking::finish`] or given up.
+    /// Chooses `count` extents. The caller must hold the allocator's lock until it has called
+    /// [`ExtentAllocation::finish`] or abandoned the allocation.
     pub(super) fn plan(pool: &BufferPool, allocator: &Allocator, count: usize) -> PgResult<Self> {
         let mut taking = Self {
             entries: Vec::with_capacity(count),
@@ -111,7 +112,8 @@ impl Taking {
         Ok(())
     }
 
-    /// Writes the taking down. The control page is latched before every other page.
+    /// Applies the allocation to the control page and the free list. The control page must be latched before any other
+    /// page.
     pub(super) fn apply(&self, mtr: &mut Mtr<'_>, control: &Control) {
         let page = mtr.latch(control.page());
         let special = mtr.page(page).special();
@@ -129,7 +131,7 @@ impl Taking {
         }
     }
 
-    /// Makes the taking known to the next one.
+    /// Updates the in-memory allocator state after the allocation has committed.
     pub(super) fn finish(&self, allocator: &mut Allocator) {
         if allocator.free_head != self.free_head {
             allocator.undiscarded.remove(&allocator.free_head);
@@ -142,8 +144,8 @@ impl Taking {
     }
 }
 
-/// Sees to it that the extent of `block` is attached; returns whether it was fresh. The caller holds the
-/// relation's `tail`.
+/// Ensures that the extent containing `block` is attached, and returns whether it was fresh (never written before). The
+/// caller must hold the relation's `extension_lock`.
 pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) -> PgResult<bool> {
     let index = (u64::from(block) + 1) / EXTENT_PAGES;
     if let Some(entry) = relation.extent(&space.pool, index)? {
@@ -161,7 +163,7 @@ pub(super) fn ensure_extent(space: &Space, relation: &Relation, block: BlockNo) 
     Ok(entry & FRESH != 0)
 }
 
-/// Takes an extent, and one for every map page that is missing on the way to its entry, in one MTR.
+/// Allocates an extent, plus one for each missing map page on the path to its entry, in one MTR.
 fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u64> {
     let pool = &space.pool;
     let mut allocator = space.allocator.lock();
@@ -187,8 +189,8 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
         let target = PatchTarget::Special;
         mtr.change(holders[0], &Op::PatchBytes { target, offset: AT_RECYCLED, bytes: &index.to_le_bytes() });
     }
-    // From the deepest page that existed on, each page gets one entry: the next page's extent, and the last
-    // page the extent itself.
+    // Starting with the deepest existing page, each page on the path gets one entry. It points to the next map page's
+    // extent or, in the last page, to the new extent.
     let slots = path_slots(place);
     for (position, entry) in (path.len() - 1..slots.len()).zip(&taking.entries) {
         let op = Op::InsertItem { slot: slots[position], bytes: &entry.to_le_bytes(), shift: false };
@@ -199,7 +201,7 @@ fn attach_extent(space: &Space, relation: &Relation, place: Place) -> PgResult<u
     Ok(*taking.entries.last().expect("at least one extent was taken"))
 }
 
-/// The index and the number of the next extent that [`Space::cut_front`] has left to be used again.
+/// Returns the index and the number of the next extent that [`Space::truncate_front`] has made reusable.
 fn cut_extent(pool: &BufferPool, relation: &Relation, root: &PinnedPage) -> PgResult<Option<(u32, u64)>> {
     let index = u32_at(root.read().special(), usize::from(AT_RECYCLED)) + 1;
     if u64::from(index) >= (u64::from(relation.first_block()) + 1) / EXTENT_PAGES {
@@ -208,7 +210,7 @@ fn cut_extent(pool: &BufferPool, relation: &Relation, root: &PinnedPage) -> PgRe
     Ok(relation.extent(pool, index.into())?.map(|entry| (index, entry & !FRESH)))
 }
 
-/// The slots on the way from the root to the entry at `place`.
+/// Returns the slots on the path from the root to the entry at `location`.
 fn path_slots(place: Place) -> Vec<u16> {
     match place {
         Place::Direct { slot } => vec![slot],
@@ -217,7 +219,7 @@ fn path_slots(place: Place) -> Vec<u16> {
     }
 }
 
-/// The root and the map pages on that way, as far as they exist.
+/// Pins the root and the existing map pages on the path to `location`.
 fn existing_path(pool: &BufferPool, relation: &Relation, place: Place) -> PgResult<Vec<PinnedPage>> {
     let slots = path_slots(place);
     let mut path = vec![pool.pin(relation.root())?];

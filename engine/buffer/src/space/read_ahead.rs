@@ -1,4 +1,5 @@
-//! Reading ahead in relations. These are hints: they skip blocks that do not exist, and leave errors to whoever pins.
+//! Read-ahead in relations. These calls are only hints: they skip blocks that do not exist, and errors are reported
+//! only when a block is pinned.
 
 use redoubt_error::PgResult;
 use redoubt_page::PageId;
@@ -7,12 +8,12 @@ use super::{BlockNo, Fork, RelKey, RelNode, Relation, Space};
 use crate::{Access, PinnedPage, ReadAhead};
 
 impl Space {
-    /// Starts to fetch blocks that will be wanted soon. No latch may be held.
+    /// Starts prefetching blocks that will be needed soon. No latch may be held.
     pub fn read_ahead(&self, relation: &Relation, blocks: impl IntoIterator<Item = BlockNo>, access: Access) {
         self.pool.start_fetch(&Vec::from_iter(self.pages_of(relation, blocks)), access);
     }
 
-    /// Whether a block is neither cached nor on its way. Never blocks.
+    /// Whether a block is neither cached nor being fetched. Never blocks.
     pub fn must_fetch(&self, relation: &Relation, block: BlockNo) -> bool {
         relation.known_page_of(block).is_none_or(|id| self.pool.must_fetch(id))
     }
@@ -30,10 +31,10 @@ impl Space {
             .map_while(|block| self.page_of(relation, block).ok())
     }
 
-    /// Pins a block. If it has to come from storage, so does a window of those that follow.
+    /// Pins a block. If it must be fetched from storage, a window of the `following` blocks is fetched with it.
     ///
     /// # Errors
-    /// What the volume says of that one block.
+    /// Fails only if the requested block cannot be read.
     #[inline]
     pub fn pin_and_read_ahead(
         &self,
@@ -55,8 +56,8 @@ impl Space {
         self.pin(relation, block)
     }
 
-    /// Opens those of some tables and indexes that are not open in one round trip, and starts to fetch so many first blocks of
-    /// each, as far as a sixteenth of the pool goes.
+    /// Opens those of the given tables and indexes that are not open yet, in one round trip. Then starts prefetching
+    /// the first `first_blocks` blocks of each, up to a sixteenth of the pool.
     pub fn open_ahead(&self, nodes: impl IntoIterator<Item = RelNode>, first_blocks: BlockNo) {
         let max_pages = self.pool.capacity_pages() / 16;
         let keys = nodes

@@ -1,15 +1,15 @@
-//! One relation fork: its length, and which pages its blocks are.
+//! One relation fork: its length, and the mapping from its blocks to pages.
 //!
-//! The root page is the first page of the relation's first extent, so block `b` is page `b + 1` of the
-//! relation, counted through its extents in order. The root's items are extent numbers, 8 bytes each:
+//! The root page is the first page of the relation's first extent, so block `b` is page `b + 1` of the relation,
+//! counted through its extents in order. The root's items are extent numbers, 8 bytes each:
 //!
 //! ```text
-//! slots 0..48     extents themselves
+//! slots 0..48     data extents
 //! slots 48..80    map pages, each with 672 extents
 //! slots 80..656   map pages, each with 672 map pages
 //! ```
 //!
-//! A map page is the first page of an extent of its own; what the other 15 cost is page numbers only.
+//! A map page is the first page of its own extent. The other 15 pages are unused, which wastes only page numbers.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -36,26 +36,27 @@ const AT_FORK: usize = 4;
 pub(super) const AT_NBLOCKS: u16 = 8;
 const AT_HIGH_WATER: usize = 12;
 pub(super) const AT_FIRST_BLOCK: u16 = 16;
-/// How many extents behind the root's were cut and have been attached again at the end.
+/// The offset of the count of recycled extents: those after the root's extent that were truncated from the front and
+/// reattached at the end.
 pub(super) const AT_RECYCLED: u16 = 20;
 pub(super) const ROOT_SPECIAL_BYTES: usize = 32;
 
 /// An open relation fork. All users of one volume share one handle per fork, through [`Space::relation`].
 pub struct Relation {
-    /// Its part of the statistics.
+    /// The fork's read statistics.
     pub reads: crate::Reads,
     key: RelKey,
     root: PageId,
     nblocks: AtomicU32,
-    /// Blocks from here on were never written through this relation.
+    /// The high-water mark: blocks with this number or a higher one were never written in this relation.
     high_water: AtomicU32,
     pub(super) first_block: AtomicU32,
     extents: ExtentTable,
-    /// Held by whoever makes the relation longer or shorter; README, rule 5.
+    /// Held while the relation is extended or truncated (README, rule 5).
     pub(super) tail: Mutex<()>,
 }
 
-/// Where an extent's number is kept.
+/// The location of an extent's entry in a relation's extent map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// In the root.
@@ -67,7 +68,8 @@ pub(super) enum Place {
 }
 
 impl Place {
-    /// The place of a relation's `index`th extent; nothing beyond what a root can reach.
+    /// Returns the location of the entry for a relation's `index`th extent, or `None` if that exceeds the map's
+    /// capacity.
     pub(super) fn of(index: u64) -> Option<Self> {
         // Each quotient is bounded by the constants above; the casts are exact.
         if index < DIRECT {
@@ -108,7 +110,7 @@ impl Relation {
         self.load(&pool.pin(self.root)?.read())
     }
 
-    /// Takes the length and the first extents from the root page, which is latched.
+    /// Loads the length and the direct extents from the latched root page.
     pub(super) fn load(&self, page: &Page) -> PgResult<()> {
         let Self { key, root, .. } = *self;
         let special = page.special();
@@ -127,19 +129,19 @@ impl Relation {
         Ok(())
     }
 
-    /// Which relation fork this is.
+    /// Returns the fork's key.
     #[inline]
     pub fn key(&self) -> RelKey {
         self.key
     }
 
-    /// How many blocks there are.
+    /// Returns the fork's length in blocks.
     #[inline]
     pub fn nblocks(&self) -> BlockNo {
         self.nblocks.load(Ordering::Acquire)
     }
 
-    /// Blocks below this one were cut by [`Space::cut_front`].
+    /// Returns the first existing block. Lower blocks were removed by [`Space::truncate_front`].
     #[inline]
     pub fn first_block(&self) -> BlockNo {
         self.first_block.load(Ordering::Acquire)
@@ -153,7 +155,7 @@ impl Relation {
         self.high_water.load(Ordering::Acquire)
     }
 
-    /// The special area's bytes at [`AT_NBLOCKS`] for a length of `nblocks`.
+    /// Encodes a length of `nblocks` as the bytes to store at [`NBLOCKS_OFFSET`] in the special area.
     pub(super) fn encode_length(&self, nblocks: BlockNo) -> [u8; 8] {
         let mut bytes = [0; 8];
         bytes[..4].copy_from_slice(&nblocks.to_le_bytes());
@@ -161,7 +163,7 @@ impl Relation {
         bytes
     }
 
-    /// Publishes a new length. The caller holds `tail`.
+    /// Publishes a new length. The caller must hold `extension_lock`.
     pub(super) fn set_length(&self, nblocks: BlockNo) {
         self.high_water.store(self.high_water().max(nblocks), Ordering::Release);
         self.nblocks.store(nblocks, Ordering::Release);
@@ -175,8 +177,9 @@ impl Relation {
         self.page_of_unchecked(pool, block)
     }
 
-    /// On a reader, pages may lead to a block before the length has been read again; and vacuum cuts empty blocks off under
-    /// a scan, which may still read them, also once the reader has been promoted.
+    /// Checks whether a block beyond the cached length may be read. On a reader, other pages can point to a block
+    /// before the length has been reloaded. Vacuum can also truncate empty blocks that a running scan may still read,
+    /// even after the reader has been promoted.
     #[cold]
     fn check_beyond_length(&self, pool: &BufferPool, block: BlockNo) -> PgResult<()> {
         // The writer publishes lengths under this lock.
@@ -188,7 +191,8 @@ impl Relation {
         if block < end { Ok(()) } else { Err(self.no_such_block(block)) }
     }
 
-    /// The blocks that are among the sorted `pages`, each with its place there. It takes a step for each extent.
+    /// Returns the relation's blocks among the sorted `pages`, each with its index in `pages`. The cost is linear in
+    /// the number of extents.
     pub fn blocks_among(&self, pool: &BufferPool, pages: &[PageId]) -> PgResult<Vec<(usize, BlockNo)>> {
         let (blocks, mut found) = (u64::from(self.first_block())..u64::from(self.nblocks()), Vec::new());
         for index in (blocks.start + 1) / EXTENT_PAGES..=blocks.end / EXTENT_PAGES {
@@ -217,7 +221,7 @@ impl Relation {
         Ok(PageId::new((extent & !FRESH) * EXTENT_PAGES + position % EXTENT_PAGES))
     }
 
-    /// The entry of the `index`th extent, fresh bit included; nothing when it is not attached yet.
+    /// Returns the entry of the `index`th extent, including the `FRESH` bit, or `None` if it is not attached yet.
     #[inline]
     pub(super) fn extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
         match self.extents.get(index) {
@@ -230,7 +234,7 @@ impl Relation {
         self.extents.set(index, entry);
     }
 
-    /// Reads the map page that has the entry, and remembers all that it has.
+    /// Reads the map page that contains the entry, and caches all of that page's entries.
     #[cold]
     fn load_extent(&self, pool: &BufferPool, index: u64) -> PgResult<Option<u64>> {
         let Some(place) = Place::of(index) else { return Ok(None) };
@@ -248,8 +252,8 @@ impl Relation {
         Ok((slot < entries).then(|| self.extents.get(index)))
     }
 
-    /// The page that has, or will have, the entry at `place`, and its slot there; nothing when that map page
-    /// does not exist yet.
+    /// Returns the page and slot that hold, or will hold, the entry at `location`. Returns `None` if that map page does
+    /// not exist yet.
     pub(super) fn map_page(&self, pool: &BufferPool, place: Place) -> PgResult<Option<(PageId, u16)>> {
         let child = |page: PageId, slot: u16| -> PgResult<Option<PageId>> {
             let pin = pool.pin(page)?;
@@ -284,7 +288,7 @@ impl std::fmt::Debug for Relation {
     }
 }
 
-/// The extent number in `slot`, fresh bit included.
+/// Returns the extent number in `slot`, including the `FRESH` bit.
 pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
     match page.item(slot) {
         Some(bytes) if bytes.len() == 8 && u64_at(bytes, 0) & !FRESH <= PageId::MAX.get() / EXTENT_PAGES => {
@@ -294,8 +298,8 @@ pub(super) fn extent_entry(page: &Page, slot: u16) -> PgResult<u64> {
     }
 }
 
-/// Extent numbers by index, readable without a lock; 0 where none is known. Grows by doubling parts, which
-/// never move.
+/// A cache of extent numbers by index, readable without a lock. Unknown entries are 0. It grows by adding parts of
+/// doubling size, which never move.
 #[derive(Default)]
 struct ExtentTable {
     parts: [OnceLock<Box<[AtomicU64]>>; 26],
@@ -358,7 +362,7 @@ mod tests {
                 (part, at) = (part + 1, 0);
             }
         }
-        // The last extent that a root can reach has a part to be in.
+        // The table has enough parts for the last extent that a root can address.
         assert!(part_of(DIRECT + SINGLES * FANOUT + DOUBLES * FANOUT * FANOUT).0 < 26);
     }
 }

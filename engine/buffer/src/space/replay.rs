@@ -1,4 +1,4 @@
-//! How a reader keeps what the space allocator has in memory: it reads again the pages that records have changed.
+//! Keeps a reader's in-memory allocator state current, by rereading the pages that replayed records have changed.
 
 use redoubt_error::PgResult;
 use redoubt_page::PageId;
@@ -9,19 +9,21 @@ use super::extents::Allocator;
 use super::{RelKey, Relation, Space};
 
 impl Space {
-    /// Reads a relation's bounds again. A reader's pages are ahead of them until [`Space::after_replay`].
+    /// Reloads a relation's bounds. On a reader, the pages can be ahead of the cached bounds until
+    /// [`Space::after_replay`] runs.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the relation's root page cannot be read.
     pub fn reload(&self, relation: &Relation) -> PgResult<()> {
         relation.reload(&self.pool)
     }
 
-    /// Records have been applied to these pages (sorted). Called before a snapshot can see them. Returns the relation forks that
-    /// are new; [`Space::take_removed`] tells what has gone.
+    /// Updates the in-memory state after records were applied to the `changed` pages (sorted). It must be called before
+    /// a snapshot can see the changes. Returns the new relation forks; [`Space::take_removed`] returns the removed
+    /// relations.
     ///
     /// # Errors
-    /// What the volume says.
+    /// Fails if the volume cannot be read.
     pub fn after_replay(&self, changed: &[PageId]) -> PgResult<Vec<RelKey>> {
         if changed.first() == Some(&CONTROL_PAGE) {
             self.control.reload();

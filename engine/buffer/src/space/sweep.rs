@@ -1,8 +1,8 @@
-//! Freeing the extents of relations that belong to nobody.
+//! Frees the extents of relations whose creation aborted or whose drop is visible to all.
 //!
-//! A relation goes piece by piece, from its end: each mini-transaction takes some extents off its map and
-//! puts them on the free list, and the last one removes the directory entry together with the root. A crash
-//! in between leaves a shorter relation that the next sweep goes on with.
+//! A relation is freed incrementally, from its end. Each mini-transaction moves some extents from its map to the free
+//! list, and the last one removes the directory entry together with the root. A crash in between leaves a shorter
+//! relation, which the next sweep continues to free.
 
 use parking_lot::MutexGuard;
 use redoubt_error::PgResult;
@@ -17,22 +17,22 @@ use crate::space::extents::{Allocator, FREE_PAGE_EXTENTS};
 use crate::space::relation::{DIRECT, FRESH, SINGLES, extent_entry};
 use crate::space::{EXTENT_PAGES, Fork, RelKey, Space};
 
-/// What became of a transaction, as far as relations are concerned.
+/// The outcome of a transaction, as it affects the relations that it created or dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Running, or committed while somebody may still see the time before it.
+    /// The transaction is running, or has committed but is not yet visible to all snapshots.
     Unsettled,
-    /// It failed: what it created goes, what it dropped stays.
+    /// The transaction aborted: the relations that it created are freed, and those that it dropped are kept.
     Aborted,
-    /// Committed, and everybody sees that: what it dropped goes.
+    /// The transaction committed and is visible to all snapshots: the relations that it dropped are freed.
     Settled,
 }
 
 /// Extents that one MTR moves to the free list; each costs two small operations.
 const BATCH: usize = 128;
 
-/// Goes through the transactions that have created or dropped something, oldest first, until `max_unsettled` of them have
-/// turned out to be unsettled.
+/// Processes the transactions that created or dropped relations, oldest first, and stops after finding `max_unsettled`
+/// unsettled ones.
 pub(super) fn sweep(
     space: &Space,
     max_unsettled: usize,
@@ -58,8 +58,8 @@ pub(super) fn sweep(
     Ok(freed)
 }
 
-/// Frees a relation fork; with the main fork, the others go too, for they have no creator of their own. The
-/// main fork goes last, so that a crash in between does not leave the others behind.
+/// Frees a relation fork. Freeing the main fork also frees the others, because they have no creating transaction of
+/// their own. The main fork is freed last, so that a crash in between does not leak the others.
 fn free_with_forks(space: &Space, key: RelKey) -> PgResult<usize> {
     let forks = if key.fork == Fork::Main { &Fork::ALL[..] } else { &[key.fork] };
     let mut freed = 0;
@@ -69,17 +69,18 @@ fn free_with_forks(space: &Space, key: RelKey) -> PgResult<usize> {
     Ok(freed)
 }
 
-/// Frees a relation fork, if there is such a one.
+/// Frees a relation fork, if it exists.
 fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     let _deferred = crate::DeferredThrottle::begin();
-    // Each step looks the relation up under the lock: of two who free it, the second would shorten what has a new owner.
+    // Each step looks the relation up again under the lock. Otherwise, if two threads free it, the second could shorten
+    // a root that already has a new owner.
     let mut allocator = space.allocator.lock();
     let relation = loop {
         let Some(relation) = space.relation(key)? else { return Ok(false) };
         if !shorten(space, &mut allocator, relation.root())? {
             break relation;
         }
-        // Those who wait for an extent go first.
+        // Let threads that are waiting to allocate an extent run first.
         MutexGuard::bump(&mut allocator);
     };
     let (page, slot) = {
@@ -100,18 +101,18 @@ fn free_relation(space: &Space, key: RelKey) -> PgResult<bool> {
     Ok(true)
 }
 
-/// Moves up to [`BATCH`] extents from the end of a relation's map to the free list. Returns whether anything
-/// but the root's own extent was left.
+/// Moves up to [`EXTENTS_PER_MTR`] extents from the end of a relation's map to the free list. Returns false if only the
+/// root's own extent was left.
 fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<bool> {
     let root_pin = space.pool.pin(root)?;
     let Some((holder, empty_map)) = last_holder(space, &root_pin)? else { return Ok(false) };
     let (extents, left) = {
         let page = holder.read();
-        // The root's first entry is the extent that it is in itself; it goes last, with the directory entry.
+        // The root's first entry is the extent that contains the root. It is freed last, with the directory entry.
         let keep = u16::from(holder.is_same(&root_pin));
         let first = page.slot_count().saturating_sub(BATCH as u16).max(keep);
-        // A map page empties entirely before its parent's pointer to it goes, so only the root's direct
-        // extents and a map's own entries are taken here.
+        // A map page is emptied completely before its parent's pointer to it is removed, so a batch has only the root's
+        // direct extents or one map page's own entries.
         let first = if empty_map { page.slot_count() - 1 } else { first };
         let entries = (first..page.slot_count()).map(|slot| extent_entry(&page, slot));
         (entries.map(|entry| Ok(entry? & !FRESH)).collect::<PgResult<Vec<_>>>()?, first)
@@ -126,8 +127,8 @@ fn shorten(space: &Space, allocator: &mut Allocator, root: PageId) -> PgResult<b
     Ok(true)
 }
 
-/// The page that holds the relation's last entries, and whether its last entry is a map page that is empty
-/// by now. Nothing when only the root's own extent is left.
+/// Returns the page that holds the relation's last entries, and whether its last entry points to a map page that is now
+/// empty. Returns `None` if only the root's own extent is left.
 fn last_holder(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage, bool)>> {
     let mut holder = root.clone();
     // How many levels of map pages are below the holder's last entry.
@@ -157,18 +158,19 @@ fn last_holder(space: &Space, root: &PinnedPage) -> PgResult<Option<(PinnedPage,
     }
 }
 
-/// Extents about to go on the free list.
+/// A planned addition of extents to the free list.
 struct Freeing {
-    /// The page of the list that takes those that it has room for.
+    /// The current head page of the free list, which receives as many extents as fit.
     head: Option<PinnedPage>,
-    /// Extents for that page.
+    /// The extents added to the current head page.
     listed: Vec<u64>,
-    /// When there is no such room: the extent whose first page becomes the list's new head, and what it takes.
+    /// If not all extents fit: the page that becomes the list's new head (the first page of a freed extent), and the
+    /// extents added to it.
     new_head: Option<(PinnedPage, Vec<u64>)>,
     old_head: u64,
 }
 
-/// The control page, the old head, the new head.
+/// The number of records needed to free extents: for the control page, the old head and the new head.
 const FREEING_RECORDS: usize = 3;
 
 impl Freeing {
@@ -187,7 +189,7 @@ impl Freeing {
         Ok(Self { head, listed: extents, new_head, old_head })
     }
 
-    /// Writes it down, and returns the list's head from then on.
+    /// Applies the change to the free list, and returns the list's new head.
     fn apply(&self, mtr: &mut Mtr<'_>, space: &Space) -> u64 {
         let put = |mtr: &mut Mtr<'_>, page: Latched, extents: &[u64]| {
             for extent in extents {

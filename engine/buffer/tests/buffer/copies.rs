@@ -1,4 +1,4 @@
-//! Reads without a latch see what reads with one would.
+//! Tests that unlatched reads see the same data as latched reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use redoubt_buffer::fields::u64_at;
 use redoubt_buffer::{BufferPool, MemVolume, RelKey, RelNode, Relation, Space, kinds};
 use redoubt_page::Op;
 
-/// More than it takes for a page to be copied.
+/// More reads than it takes for a page to get a shared copy.
 const READS: u64 = 100;
 
 /// Two blocks, each with the same number in its special area.

@@ -1,18 +1,18 @@
-//! The relation directory: what is done with one relation costs the same beside any number of others.
+//! Tests that the cost of an operation on one relation does not depend on the number of relations in the directory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use redoubt_buffer::{BufferPool, Fate, Fork, Lsn, MemVolume, PageId, RelKey, RelNode, Space, kinds};
 
-/// They fill a dozen pages of the directory.
+/// Enough relations to fill a dozen directory pages.
 const RELATIONS: u32 = 3000;
 
 fn key(node: u32) -> RelKey {
     RelKey::main(RelNode(node))
 }
 
-/// Relation n was created by transaction n.
+/// Creates a volume with `RELATIONS` relations, where relation n was created by transaction n.
 fn crowded(volume: &MemVolume) -> Space {
     let space = Space::create(&BufferPool::new(Arc::new(volume.clone()), 8192), 42).unwrap();
     for node in 1..=RELATIONS {
@@ -21,7 +21,7 @@ fn crowded(volume: &MemVolume) -> Space {
     space
 }
 
-/// How many pages of the directory something uses.
+/// Returns the number of directory pages that `work` accesses.
 fn directory_pages_used(space: &Space, work: impl FnOnce()) -> usize {
     let pool = space.pool();
     pool.drop_unpinned();
@@ -77,7 +77,7 @@ fn a_new_entry_passes_over_no_full_pages() {
 fn a_reader_reads_only_the_pages_that_have_changed() {
     let volume = MemVolume::new();
     let writer = crowded(&volume);
-    // It shares the writer's pool, whose pages are as replay would leave them.
+    // The reader shares the writer's pool, whose pages are in the state that replay would produce.
     let reader = Space::open(writer.pool()).unwrap();
     let kept = reader.existing_relation(key(2)).unwrap();
     let follow = |work: &dyn Fn()| {
@@ -104,7 +104,7 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
     assert_eq!(follow(&replace), (1, vec![map], vec![RelNode(1)]));
     assert_eq!(kept.nblocks(), 1);
 
-    // A number comes back on an earlier page.
+    // A storage number is reused, with its entry on an earlier page.
     let reuse = || {
         [3, RELATIONS].into_iter().for_each(free);
         writer.create_relation(key(RELATIONS), 0).unwrap();
@@ -114,7 +114,7 @@ fn a_reader_reads_only_the_pages_that_have_changed() {
     let grow = || (1..=1000).for_each(|n| drop(writer.create_relation(key(RELATIONS + n), 6000).unwrap()));
     assert_eq!(follow(&grow).1.len(), 1000);
 
-    // After a promotion it settles what the writer has left.
+    // After promotion, the reader sweeps the transactions that the writer left unsettled.
     let fate = |xid| Ok(if xid == 6000 { Fate::Aborted } else { Fate::Settled });
     assert_eq!(reader.sweep(&mut { fate }).unwrap(), 1000);
 }

@@ -1,4 +1,4 @@
-//! The buffer pool, and space on the volume.
+//! Tests of the buffer pool and the space allocator.
 
 mod copies;
 mod directory;

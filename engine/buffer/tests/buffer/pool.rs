@@ -1,4 +1,5 @@
-//! The pool and mini-transactions under threads: what is in memory is what the log makes.
+//! Tests of the pool and mini-transactions under concurrency: the pages in memory must match the pages rebuilt from the
+//! log.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -15,7 +16,7 @@ fn pool_of(volume: &MemVolume, pages: usize) -> BufferPool {
     BufferPool::new(Arc::new(volume.clone()), pages)
 }
 
-/// A page with one counter of eight bytes in slot 0.
+/// Initialises a page with an eight-byte counter in slot 0.
 fn make_counter(pool: &BufferPool, id: PageId) {
     let pin = pool.pin(id).unwrap();
     let mut mtr = pool.begin_mtr(1, 64).unwrap();
@@ -29,7 +30,7 @@ fn counter(pool: &BufferPool, id: PageId) -> u64 {
     u64_at(pool.pin(id).unwrap().read().item(0).unwrap(), 0)
 }
 
-/// A small generator, so that runs repeat.
+/// A small deterministic random number generator, so that runs are repeatable.
 struct Dice(u64);
 
 impl Dice {
@@ -49,7 +50,7 @@ fn what_was_fetched_ahead_is_there_when_it_is_wanted() {
     pool.drop_unpinned();
     assert_eq!(counter(&pool, PageId::new(3)), 0);
     let before = pool.stats().pages_fetched;
-    // One that is there, one that does not exist yet, and fifteen that have to be fetched.
+    // One page is cached, one does not exist yet, and fifteen have to be fetched.
     let ahead: Vec<PageId> = (0..17).map(PageId::new).collect();
     pool.fetch_ahead(&ahead, Access::Once);
     assert_eq!(pool.stats().pages_fetched, before + 16);
@@ -108,7 +109,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
                     // Two different pages, latched in the order of their numbers.
                     let (a, b) = (dice.roll(PAGES), dice.roll(PAGES));
                     if a == b || dice.roll(16) == 0 {
-                        // Now and then somebody scans.
+                        // Occasionally prefetch like a scan.
                         let ahead: Vec<PageId> = (a..PAGES.min(a + 16)).map(PageId::new).collect();
                         pool.start_fetch(&ahead, Access::Once);
                         continue;
@@ -132,7 +133,7 @@ fn transfers_between_pages_are_atomic_and_survive_eviction() {
     assert!(pool.stats().pages_dropped > 100, "the pool is smaller than the pages: {:?}", pool.stats());
     volume.assert_pool_matches(&pool);
 
-    // A crash at any consistency point shows whole transfers only.
+    // A crash at any consistency point leaves only complete transfers.
     let cpls = volume.cpls();
     for cpl in cpls[PAGES as usize..].iter().step_by(977) {
         let crashed = pool_of(&volume.crashed_at(*cpl), 1000);
@@ -150,7 +151,7 @@ fn a_page_above_the_durable_end_stays() {
     for id in 1..50 {
         make_counter(&pool, PageId::new(id));
     }
-    // Nothing of this is durable: the pool grows beyond its size rather than forget it.
+    // None of these pages is durable, so the pool grows beyond its capacity instead of evicting them.
     pool.drop_unpinned();
     assert_eq!(pool.stats().pages, 49);
     volume.release(Some(Lsn::new(20)));
@@ -237,7 +238,7 @@ fn add_one(pool: &BufferPool, id: PageId) {
     mtr.commit();
 }
 
-/// A small pool of counters over a file cache.
+/// Creates a small pool of counter pages with a file cache.
 fn pool_with_file(files: [&File; 2], file_blocks: usize, counters: u64) -> (BufferPool, Vec<PageId>) {
     let pool = pool_of(&MemVolume::new(), 8);
     pool.set_file_cache(redoubt_buffer::CacheFiles::new(files, None).expect("opened"), file_blocks, &[]);

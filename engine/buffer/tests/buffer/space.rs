@@ -1,4 +1,4 @@
-//! The space allocator: relations grow, go, and give their extents back, whatever crash comes in between.
+//! Tests of the space allocator: relations grow, are dropped, and release their extents, with a crash at any point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ fn key(node: u32) -> RelKey {
     RelKey::main(RelNode(node))
 }
 
-/// Every block of every relation, with the pages they are; fails when two share one.
+/// Maps the page of every block to its relation and block number. Fails if two blocks share a page.
 fn blocks(space: &Space) -> BTreeMap<PageId, (u32, u32)> {
     let mut owners = BTreeMap::new();
     for key in space.relation_keys() {
@@ -38,7 +38,7 @@ fn blocks(space: &Space) -> BTreeMap<PageId, (u32, u32)> {
     owners
 }
 
-/// Adds a block that says whose it is.
+/// Appends a block labelled with its relation and block number.
 fn extend(space: &Space, node: u32) {
     let relation = space.existing_relation(key(node)).unwrap();
     let (block, pin) = space.extend(&relation, kinds::HEAP, &[]).unwrap();
@@ -54,7 +54,7 @@ fn check_labels(space: &Space) {
     for (page, (node, block)) in blocks(space) {
         let pin = space.pool().pin(page).unwrap();
         assert_eq!(pin.read().kind(), kinds::HEAP, "{page}");
-        // The label is a mini-transaction of its own, so a crash may have come before it.
+        // The label is written by a separate mini-transaction, so a crash may have happened before it.
         if let Some(label) = pin.read().item(0) {
             assert_eq!(label, [node.to_le_bytes(), block.to_le_bytes()].concat(), "{page}");
         }
@@ -114,7 +114,7 @@ fn what_is_freed_is_used_again_and_only_that() {
         extend(&space, 4);
     }
     check_labels(&space);
-    // A mini-transaction takes from one page of the free list only, so a map page's extent may be a new one.
+    // A mini-transaction allocates from only one page of the free list, so a map page may get a new extent.
     let slack = PageId::new(highest.get() + 2 * EXTENT_PAGES);
     assert!(*blocks(&space).keys().last().unwrap() <= slack, "freed extents are used before new ones");
     volume.assert_pool_matches(space.pool());
@@ -141,13 +141,13 @@ fn a_crash_anywhere_leaves_one_owner_per_extent() {
     let volume = MemVolume::new();
     let space = open(&volume);
     let xid_of = |node: u32| u64::from(node) + 1000;
-    // Odd transactions fail.
+    // Odd transactions abort.
     let mut fate = |xid: u64| Ok(if xid % 2 == 1 { Fate::Aborted } else { Fate::Settled });
     for node in 1..40 {
         space.create_relation(key(node), xid_of(node)).unwrap();
         (0..node * 4).for_each(|_| extend(&space, node));
         if node % 3 == 0 {
-            // It may be gone already, with the transaction that created it.
+            // The relation may already have been freed, if the transaction that created it aborted.
             let _ = space.drop_relation(key(node / 2 + 1), xid_of(node));
         }
         if node % 5 == 0 {
@@ -274,7 +274,8 @@ fn free_extents_are_discarded_once_and_never_read() {
     space.create_relation(key(1), 7).unwrap();
     (0..800 * 16).for_each(|_| extend(&space, 1));
     space.sweep(&mut |_| Ok(Fate::Aborted)).unwrap();
-    // A free list of two pages as earlier releases left it. Its first page is used up before anything is discarded.
+    // This is a two-page free list in the form that earlier releases left. Its first page is used up before anything is
+    // discarded.
     let space = open(&volume);
     space.create_relation(key(2), 0).unwrap();
     (0..200 * 16).for_each(|_| extend(&space, 2));

@@ -1,4 +1,5 @@
-//! Under a long bulk load there is always another chunk to coalesce. The background's other work must not wait for the last one.
+//! During a long bulk load there is always another chunk to coalesce. Tests that other background work does not wait
+//! for that backlog to end.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -24,7 +25,7 @@ fn scrubbing_goes_on_beside_a_backlog() {
     (1..).take_while(|_| cluster.counters().chunks_in_use <= BACKLOG_CHUNKS).for_each(&mut put);
     assert_eq!(cluster.counters().images_scrubbed, 0);
 
-    // To the shard, each flush now takes a second.
+    // Tick the shard at each flush, so that each flush appears to take a second.
     let (shard, (sender, at_flushes)) = (cluster.shards().remove(0), mpsc::channel());
     counting.on_page_flush.get_or_init(|| {
         Box::new(move || {

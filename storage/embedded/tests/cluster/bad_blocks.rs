@@ -1,4 +1,5 @@
-//! Any one device block of the log or of a page store may be lost, that of the last commit included.
+//! Tests that the loss of any single device block of the log or a page store is survived, including the block of the
+//! last commit.
 
 use redoubt_client::Volume;
 use redoubt_embedded::{ClusterHandle, EmbeddedCluster, EmbeddedOptions};
@@ -15,7 +16,7 @@ const BLOCK_BYTES: usize = 4096;
 
 type Damage = fn(&ForgettingStorage, u64);
 
-/// Returns whether the log reaches that block.
+/// Damages one log block and asserts that no commit is lost. Returns whether the log extends to that block.
 fn survives(copies: Copies, block: usize, damage: Damage, is_running: bool) -> bool {
     let (storage, mut model) = (ForgettingStorage::new(), Model::default());
     let mut options = EmbeddedOptions { copies, ..small_options() };
@@ -74,7 +75,7 @@ fn a_single_copy_that_has_lost_a_commit_never_opens() {
     }
 }
 
-/// Changes some of so many pages until so many chunks have been recycled.
+/// Changes random pages among the first `pages` until `chunks` chunks have been recycled.
 fn go_round(model: &mut Model, (volume, cluster): &(Volume, ClusterHandle), pages: u64, chunks: u64) {
     let mut random = Seeded::new(pages);
     while cluster.counters().chunks_recycled < chunks {
@@ -108,7 +109,8 @@ async fn copy_of(storage: &ForgettingStorage) -> std::io::Result<ForgettingStora
     Ok(copy)
 }
 
-/// The ends of each file and a sample of the rest; with `EVERY_BLOCK=prefix`, all that were written in those files.
+/// Chooses the blocks to damage: the ends of each file and a sample of the rest. With `EVERY_BLOCK=prefix`, chooses all
+/// written blocks of the files with that prefix.
 fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
     let (mut chosen, prefix) = (Vec::new(), std::env::var("EVERY_BLOCK").ok());
     for name in block_on(storage.names()).expect("names") {
@@ -124,7 +126,7 @@ fn blocks_to_try(storage: &ForgettingStorage) -> Vec<(String, usize)> {
     chosen
 }
 
-/// Here there are images, deltas, indexes of chunks, and remains of earlier laps.
+/// In this test the files contain images, deltas, chunk indexes, and leftovers of earlier generations.
 #[test]
 fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
     for copies in [Copies::Six, Copies::Three] {
@@ -143,7 +145,7 @@ fn no_single_bad_block_loses_a_commit_after_the_log_has_gone_round() {
                 0 => storage.spoil(&name, at),
                 fill => storage.damage(&name, at, &[(fill as u8 - 1) * 0x77; BLOCK_BYTES]),
             }
-            // The second opening finds what the first has made of the damaged chunks.
+            // The second startup checks the state in which the first one left the damaged chunks.
             for chunks in [3, 0] {
                 let running = EmbeddedCluster::open_on(storage.clone(), options).expect("it opens");
                 assert!(running.0.vdl() >= last);

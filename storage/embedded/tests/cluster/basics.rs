@@ -1,4 +1,4 @@
-//! Append, acknowledge, read, grow, close, open.
+//! Tests of the basic operations: append, acknowledge, read, grow, close and reopen.
 
 use redoubt_client::VolumeError;
 use redoubt_embedded::{ClusterError, EmbeddedCluster, EmbeddedOptions};
@@ -75,7 +75,7 @@ fn what_nobody_waits_for_goes_with_what_somebody_waits_for() {
         }
         volume.wait_durable_blocking(last).expect("durable");
     }
-    // Chunks that fill up and what is sent without a wait, every 250 ms, add a few.
+    // Full chunks, and the sending of unawaited records every 250 ms, add a few writes.
     let writes = cluster.counters().log_writes - before;
     assert!(writes < TRANSACTIONS * 3 / 2, "{writes} writes for {TRANSACTIONS} transactions");
     let unwaited = model.put(&volume, &[PageId::new(0)], b"nobody waits");
@@ -105,7 +105,7 @@ fn a_directory_is_used_by_one_cluster_at_a_time() {
     model.check_all(&volume, last);
 }
 
-/// The devices of this machine; the portable one alone where the kernel refuses rings.
+/// Returns the I/O backends available on this machine: only the portable one if the kernel does not allow io_uring.
 fn devices() -> Vec<Device> {
     let best = IoMethod::Auto.choose().expect("there is always one").device;
     if best == Device::Portable { vec![best] } else { vec![best, Device::Portable] }
@@ -116,7 +116,7 @@ fn one_device_opens_what_another_wrote() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (mut model, mut last) = (Model::default(), Lsn::ZERO);
     for (turn, device) in devices().into_iter().chain(devices()).enumerate() {
-        // A directory's cluster is held to what users may ask for.
+        // A cluster in a directory must pass the same option checks as a user's cluster.
         let shard = ShardOptions { log_bytes: 64 << 20, ..small_options().shard };
         let options = EmbeddedOptions { device, shard, allocation_limit: 1_000_000, ..small_options() };
         let opened = match turn {
@@ -126,7 +126,7 @@ fn one_device_opens_what_another_wrote() {
         let (volume, cluster) = opened.expect("a cluster");
         assert!(volume.vdl() >= last, "by {device:?}: {} is left of {last}", volume.vdl());
         model.check_all(&volume, volume.vdl());
-        // More than the ring holds, so that chunks are indexed, made into images and used again.
+        // Write more than the ring holds, so that chunks are indexed, coalesced into images and reused.
         for step in 0..6000 {
             let pages = [PageId::new(step % 16), PageId::new(16 + step % 30)];
             last = model.put(&volume, &pages, &[b'a' + (step % 26) as u8; 200]);

@@ -1,4 +1,4 @@
-//! A storage whose use a test can observe.
+//! A storage wrapper that lets tests observe I/O.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use redoubt_io::{IoBuf, LogDevice, PageDevice, Storage};
 
 type Hook = Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>;
 
-/// A storage that counts what is read of logs and of page files.
+/// A storage that counts the bytes read from logs and from page files.
 #[derive(Clone, Default)]
 pub struct Counting {
     pub storage: ForgettingStorage,

@@ -16,7 +16,8 @@ fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
     let first = model.put(&volume, &[PageId::new(1)], b"durable");
     volume.wait_durable_blocking(first).expect("durable");
-    // Two chunks were used: creating the volume took the first, as nothing was opened again.
+    // Two chunks have been used; creating the volume used the first, since the cluster was not reopened. Make flushes
+    // fail in all of them.
     for place in 0..3 {
         let name = format!("log/chunk-{place:05}");
         if storage.durable(&name).is_some() {
@@ -30,7 +31,7 @@ fn a_failed_flush_ends_the_cluster_and_acknowledges_nothing() {
     assert!(volume.reserve(1, 100).is_err());
     assert!(volume.read_page(PageId::new(1), first).is_err());
     assert!(cluster.shutdown().is_err());
-    // What the device says it holds is what counts after a restart, and that is what media have.
+    // After a restart, only the data that has reached the medium counts.
     storage.kill(1);
     let (volume, cluster) = EmbeddedCluster::open_on(storage, small_options()).expect("opened again");
     assert_eq!(volume.vdl(), first);
@@ -48,7 +49,7 @@ fn a_full_device_holds_writers_back_until_it_has_space() {
     let mut last = model.put(&volume, &[PageId::new(0), PageId::new(20)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
     let floor = last;
-    // Not one byte more than now: neither another chunk nor another image.
+    // Limit the capacity to the current size, so that no further chunk or image fits.
     storage.set_capacity_bytes(Some(storage_size(&storage) as u64));
     let first = model.page_at(PageId::new(0), floor);
     std::thread::scope(|scope| {
@@ -85,7 +86,7 @@ fn control_files_are_written_on_a_full_device() {
     let last = model.put(&volume, &[PageId::new(0)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
     cluster.shutdown().expect("a clean end");
-    // Opening needs the next epoch in the metadata, promises in the log, and a lap for them.
+    // Startup must write the next epoch to the metadata, and epoch promises to a new generation of the log.
     storage.set_capacity_bytes(Some(storage_size(&storage) as u64));
     for _ in 0..6 {
         let (volume, cluster) =

@@ -1,4 +1,4 @@
-//! Followers get the log whole and in order, from memory and from the nodes.
+//! Tests that followers receive the complete log in order, both from memory and from the nodes.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -21,7 +21,7 @@ fn write(model: &mut Model, volume: &Volume, rounds: u64) {
     }
 }
 
-/// The pages that the whole log makes; nothing when some of it is gone.
+/// Rebuilds all pages from the whole log. Returns `None` if part of the log is no longer available.
 fn replay(follower: &Follower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
     let (mut pages, mut last) = (BTreeMap::new(), Lsn::ZERO);
     while last < upto {
@@ -37,7 +37,7 @@ fn replay(follower: &Follower, upto: Lsn) -> Option<BTreeMap<PageId, Page>> {
     Some(pages)
 }
 
-/// Writes until a follower's backpressure holds this thread back, which `release` must end.
+/// Writes until a follower's backpressure throttles this thread, and checks that `release` ends the throttling.
 fn check_throttle_ends(release: impl Fn(&Follower, Lsn, Backpressure)) {
     const LIMIT_BYTES: usize = 1 << 20;
     let (volume, _cluster) =

@@ -1,4 +1,4 @@
-//! Idle groups take no room in the log.
+//! Tests that idle protection groups take no space in the log.
 
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
@@ -9,7 +9,7 @@ use redoubt_protocol::Copies;
 
 use crate::model::{Model, small_options};
 
-/// Six times their states would fill more than half of a chunk.
+/// Enough groups that six copies of their states would fill more than half a chunk.
 const GROUPS: u64 = 300;
 
 #[test]

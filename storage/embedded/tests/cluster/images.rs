@@ -75,7 +75,7 @@ fn pages_with_dozens_of_records_get_images_from_reads_under_writes_too() {
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
     }
-    // From this nudge to the next, the shards count as written.
+    // The shards count as being written to from this tick until the next.
     cluster.shards().iter().for_each(|shard| shard.nudge(Duration::ZERO));
     assert_eq!(cluster.counters().images_written, 0);
     (0..2).for_each(|_| model.check_all(&volume, volume.vdl()));
@@ -143,7 +143,7 @@ fn small_changes_of_many_pages_stay_redo() {
     assert!(after.images_written <= MANY * STORES, "{after:?}");
     storage.kill(1);
     drop((volume, cluster));
-    // Two stores are made anew from the images and deltas of the third.
+    // Two stores are rebuilt from the images and deltas of the third.
     let names = block_on(storage.names()).expect("names");
     names
         .iter()

@@ -1,4 +1,4 @@
-//! What a node has stored, in words, read while nothing runs.
+//! Tests of the offline inspector, which describes a stopped node's stored data as text.
 
 use std::rc::Rc;
 
@@ -31,7 +31,7 @@ fn a_page_and_a_stretch_of_the_log_in_words() {
         for expected in ["of group 1 with pages 16 to 31", "slot 0 6 bytes 7365636f6e64", "slot 1 5 bytes"] {
             assert!(text.contains(expected), "{expected:?} is not in {text}");
         }
-        // As of the first one, the second is not there.
+        // As of the first record's LSN, the second item does not exist yet.
         let text = block_on(inspector.page(node, page, Some(first))).expect("described");
         assert!(text.contains("slot 0 5 bytes 6669727374"), "{text}");
         assert!(!text.contains("7365636f6e64"), "{text}");
@@ -51,7 +51,7 @@ fn a_page_and_a_stretch_of_the_log_in_words() {
     assert!(contents(&storage) == before, "looking changed something");
 }
 
-/// Every file and what is durable of it.
+/// Returns the name and durable content of every file.
 fn contents(storage: &ForgettingStorage) -> Vec<(String, Option<Vec<u8>>)> {
     let names = block_on(storage.names()).expect("names are known");
     names.into_iter().map(|name| (name.clone(), storage.durable(&name))).collect()

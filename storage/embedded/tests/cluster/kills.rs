@@ -1,4 +1,4 @@
-//! Machines killed at any moment: nothing acknowledged is missing, and no half of a mini-transaction is there.
+//! Crash tests: after a kill at any point, no acknowledged write is lost and no mini-transaction is partly applied.
 
 use redoubt_embedded::{EmbeddedCluster, EmbeddedOptions};
 use redoubt_io::forgetting::ForgettingStorage;
@@ -7,7 +7,7 @@ use redoubt_page::{Lsn, PageId};
 
 use crate::model::{Model, small_options};
 
-/// A small generator of numbers, so that a seed replays its run.
+/// A small random number generator, so that a seed reproduces its run.
 pub struct Seeded(u64);
 
 impl Seeded {
@@ -23,12 +23,13 @@ impl Seeded {
     }
 }
 
-/// Mini-transactions over two or three groups between kills; after each kill everything is checked.
+/// Writes mini-transactions that span two or three groups, kills the machine repeatedly, and checks all pages after
+/// each kill.
 fn run(seed: u64, max_steps: u64, max_text_bytes: u64, fresh_bytes: usize) {
     let mut random = Seeded::new(seed);
     let storage = ForgettingStorage::new();
     let mut model = Model::default();
-    // Every other seed has another number of shards at every start.
+    // For every other seed, the number of shards changes at each start.
     let options = |start: u64| EmbeddedOptions {
         shards: 1 + (seed % 2 * (seed + start) % 3) as usize,
         shard: ShardOptions { fresh_bytes, ..small_options().shard },
@@ -40,7 +41,8 @@ fn run(seed: u64, max_steps: u64, max_text_bytes: u64, fresh_bytes: usize) {
         let mut acknowledged = volume.vdl();
         for step in 0..random.below(max_steps) {
             let text = vec![b'a' + (step % 26) as u8; 1 + random.below(max_text_bytes) as usize];
-            // Always one page in group 0 and one in group 1, so that a half would show.
+            // Always change one page in group 0 and one in group 1, so that a partly applied mini-transaction would be
+            // detected.
             let mut pages = vec![PageId::new(random.below(16)), PageId::new(16 + random.below(16))];
             if random.below(4) == 0 {
                 pages.push(PageId::new(32 + random.below(16)));
@@ -80,7 +82,8 @@ fn nothing_acknowledged_is_lost_and_no_half_is_kept() {
     }
 }
 
-/// Long enough between kills for the log to go round: images, switches and recycled chunks are cut short.
+/// Runs long enough between kills for the log to wrap around, so that kills interrupt image writes, superblock commits
+/// and chunk recycling.
 #[test]
 fn nor_when_the_log_goes_round() {
     for seed in 100..112 {
@@ -88,7 +91,7 @@ fn nor_when_the_log_goes_round() {
     }
 }
 
-/// Records that fill their pages are made into images from memory, ahead of their chunk.
+/// Records that fill their pages are turned into images directly from memory, before their chunk is coalesced.
 #[test]
 fn nor_during_a_load() {
     for seed in 200..208 {

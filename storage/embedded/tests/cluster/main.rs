@@ -1,4 +1,4 @@
-//! An embedded cluster from the outside: what the engine may rely on.
+//! Black-box tests of the guarantees that an embedded cluster gives the engine.
 
 mod backlog;
 mod bad_blocks;

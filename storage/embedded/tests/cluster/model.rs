@@ -1,4 +1,4 @@
-//! A model of what a volume must hold, and the small cluster that tests run.
+//! A reference model of a volume's expected content, and the options of the small test cluster.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use redoubt_embedded::{EmbeddedOptions, OnFailure};
 use redoubt_node::ShardOptions;
 use redoubt_page::{Lsn, Op, OpsBuf, Page, PageId, PageKind, apply_op, finish};
 
-/// Small segments and chunks, so that a short test meets many of both.
+/// Options with small segments and chunks, so that a short test uses many of both.
 pub fn small_options() -> EmbeddedOptions {
     EmbeddedOptions {
         segment_pages: 16,
@@ -29,12 +29,12 @@ pub fn small_options() -> EmbeddedOptions {
     }
 }
 
-/// Pages as they are in the engine's memory: the newest version of each, and every version by its number.
+/// The expected pages: the newest version of each, as in the engine's memory, and every version by LSN.
 #[derive(Clone, Default)]
 pub struct Model {
     pub newest: BTreeMap<PageId, Page>,
     pub versions: BTreeMap<PageId, BTreeMap<Lsn, Page>>,
-    /// Every mini-transaction: its last record, and the pages it changed.
+    /// The pages changed by each mini-transaction, keyed by the LSN of its last record.
     pub mtrs: BTreeMap<Lsn, Vec<PageId>>,
 }
 
@@ -71,7 +71,7 @@ impl Model {
         lsn
     }
 
-    /// Changes a page in memory and gives the record of it.
+    /// Changes a page in the model and returns the change's record.
     fn change(&mut self, page: PageId, text: &[u8]) -> PendingRecord {
         let image = self.newest.entry(page).or_insert_with(|| Page::absent(page));
         let mut ops = OpsBuf::new();
@@ -94,7 +94,7 @@ impl Model {
         version.map_or_else(|| Page::absent(page), |(_, image)| image.clone())
     }
 
-    /// Checks every page as of a read point, read alone and with all others.
+    /// Checks every page as of a read point, reading it both singly and in one batch with all others.
     pub fn check_all(&self, volume: &Volume, at: Lsn) {
         let pages: Vec<PageId> = self.versions.keys().copied().collect();
         for (page, together) in pages.iter().zip(volume.read_pages(&pages, at)) {
@@ -105,7 +105,7 @@ impl Model {
         }
     }
 
-    /// Forgets versions that nobody reads any more.
+    /// Removes the page versions that are no longer needed for reads at or above `floor`.
     pub fn forget_below(&mut self, floor: Lsn) {
         for versions in self.versions.values_mut() {
             if let Some((newest, _)) = versions.range(..=floor).next_back() {
@@ -115,7 +115,7 @@ impl Model {
         }
     }
 
-    /// What is left after a crash that kept everything up to `vdl`.
+    /// Rolls the model back to its state after a crash that kept everything up to `vdl`.
     pub fn roll_back_to(&mut self, vdl: Lsn) {
         self.mtrs.retain(|cpl, _| *cpl <= vdl);
         for (page, versions) in &mut self.versions {

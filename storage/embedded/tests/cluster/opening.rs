@@ -1,5 +1,5 @@
-//! What opening costs: bytes, counted, not time. Nothing is replayed, however much of the log has not been made into
-//! images.
+//! Tests of the cost of startup, measured in bytes read rather than time. Startup replays nothing, however much of the
+//! log has not been coalesced into images.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -17,17 +17,17 @@ use crate::model::{Model, small_options};
 const CHUNK_BYTES: usize = 1 << 20;
 /// A chunk ends in a footer of this length.
 const SECTOR_BYTES: usize = 512;
-/// Every mini-transaction changes it.
+/// The page that every mini-transaction changes.
 const BUSY_PAGE: PageId = PageId::new(0);
-/// So many chunks hold enough of its records for an image.
+/// The number of chunks that hold enough records of the busy page to trigger an image.
 const CHUNKS_PER_IMAGE: u64 = 6;
-/// After this long a test fails: indexing takes milliseconds.
+/// The timeout after which a test fails. Indexing normally takes milliseconds.
 const INDEXED_WITHIN: Duration = Duration::from_secs(60);
-/// What is read of a full chunk: its beginning, its first block if that is longer, its footer, and its summary, of which
-/// the Bloom filter is most.
+/// The most that startup reads of a full chunk: its beginning, its first block if that is longer, its footer, and its
+/// summary, which is mostly the Bloom filter.
 const MOST_OF_A_FULL_CHUNK: u64 = 4096 + (20 << 10) + 512 + (48 << 10);
 
-/// A ring in which so much may fill up before images are made of it.
+/// Returns options under which `lazy_chunks` chunks may fill up before they are coalesced into images.
 fn lazy_options(lazy_chunks: usize) -> EmbeddedOptions {
     let shard = ShardOptions {
         log_bytes: 4 * (lazy_chunks * CHUNK_BYTES) as u64,
@@ -38,7 +38,7 @@ fn lazy_options(lazy_chunks: usize) -> EmbeddedOptions {
     EmbeddedOptions { shard, ..small_options() }
 }
 
-/// Waits until so many chunks have their index on the medium: it is written in the background.
+/// Waits until the indexes of `chunks` chunks are durable. They are written in the background.
 fn wait_until_indexed(storage: &ForgettingStorage, chunks: usize) {
     let deadline = Instant::now() + INDEXED_WITHIN;
     let mut waiting: Vec<String> = block_on(storage.names()).expect("lists");
@@ -58,7 +58,8 @@ fn wait_until_indexed(storage: &ForgettingStorage, chunks: usize) {
     }
 }
 
-/// Waits until every page store has durably switched beyond this sequence number, and returns the lowest one.
+/// Waits until every page store has durably committed a superblock with a sequence number above `beyond`, and returns
+/// the lowest such number.
 fn wait_for_switch(storage: &ForgettingStorage, beyond: Option<u64>) -> Option<u64> {
     let deadline = Instant::now() + INDEXED_WITHIN;
     let mut stores = block_on(storage.names()).expect("lists");
@@ -74,17 +75,17 @@ fn wait_for_switch(storage: &ForgettingStorage, beyond: Option<u64>) -> Option<u
     }
 }
 
-/// Bytes that were read.
+/// The numbers of bytes read during and just after startup.
 struct Cost {
-    /// Of the log, to open it.
+    /// Bytes read from the log during startup.
     log_bytes: u64,
-    /// Of images, to open the log.
+    /// Bytes read from page files during startup.
     page_bytes: u64,
-    /// Of the log, by one node, for the first read of the page that everything changes.
+    /// Bytes of the log that one node reads to serve the first read of the busy page.
     busy_page_bytes: u64,
 }
 
-/// Fills so many chunks, kills the machine, and counts what it costs to go on.
+/// Fills `chunks` chunks, kills the machine, and measures the cost of restarting.
 fn cost_of_opening(chunks: u64) -> Cost {
     let options = lazy_options(chunks as usize + 8);
     let (counting, mut model) = (Counting::default(), Model::default());
@@ -119,7 +120,7 @@ fn cost_of_opening(chunks: u64) -> Cost {
     assert!(volume.vdl() >= acknowledged);
     assert_eq!(cluster.counters().images_written, 0, "nothing was replayed");
     volume.read_page(BUSY_PAGE, volume.vdl()).expect("readable");
-    // A slow answer is asked of the other nodes too, and each reads its own copies.
+    // A slow read is hedged to the other nodes, and each of them reads its own copies.
     let nodes = if volume.status().hedged_reads == 0 { 1 } else { 6 };
     let busy_page_bytes = (read(&counting.log_bytes) - log_bytes) / nodes;
     model.roll_back_to(volume.vdl());
@@ -131,12 +132,12 @@ fn cost_of_opening(chunks: u64) -> Cost {
 fn opening_reads_the_tail_of_the_log_and_the_summaries_of_the_rest() {
     for chunks in [4, 8].map(|images| images * CHUNKS_PER_IMAGE + 2) {
         let Cost { log_bytes, page_bytes, busy_page_bytes } = cost_of_opening(chunks);
-        // The chunk that was being written, one that may have been filled meanwhile, and of those that are kept free the
-        // beginning.
+        // Allow for the chunk that was being written, one more that may have been filled meanwhile, and the beginning
+        // of each spare chunk.
         let most = 2 * CHUNK_BYTES as u64 + (chunks + 3) * MOST_OF_A_FULL_CHUNK;
         assert!(log_bytes <= most, "{log_bytes} bytes were read of {chunks} chunks, {most} are enough");
         assert!(page_bytes <= 6 * 64 * 1024, "{page_bytes} bytes of page files were read");
-        // Its records are in every chunk, a sixth of which is one node's.
+        // The busy page has records in every chunk, and a sixth of each chunk belongs to one node.
         assert!(
             busy_page_bytes <= 3 << 20,
             "{busy_page_bytes} bytes were read for one page of {chunks} chunks"
@@ -182,7 +183,7 @@ fn newer_superblock(file: &[u8]) -> &[u8] {
     file.chunks(8192).take(2).max_by_key(|block| number(&block[24..32])).expect("two")
 }
 
-/// The bytes of a page file's superblocks, and of the table and journal that the newer one refers to.
+/// Returns the total size of a page file's superblocks, and of the table and journal that the newer one refers to.
 fn superblocks_and_lists(file: &[u8]) -> u64 {
     let newer = newer_superblock(file);
     assert!(number(&newer[12..16]) > 0, "there is a tree");

@@ -1,4 +1,4 @@
-//! The log goes round: records become images, chunks are given back, files stop growing.
+//! Tests of log wraparound: records are coalesced into images, chunks are recycled, and files stop growing.
 
 use redoubt_embedded::EmbeddedCluster;
 use redoubt_io::forgetting::ForgettingStorage;
@@ -8,7 +8,7 @@ use crate::kills::Seeded;
 use crate::model::{Model, small_options};
 use crate::storage_size;
 
-/// Appends until the ring has gone round several times.
+/// Appends until the ring has wrapped around several times.
 fn fill(volume: &redoubt_client::Volume, model: &mut Model, random: &mut Seeded, count: u64) -> Lsn {
     let mut last = volume.vdl();
     for step in 0..count {
@@ -45,8 +45,8 @@ fn files_stop_growing_and_pages_stay_right() {
             model.check_all(&volume, last);
         }
     }
-    // The ring takes another chunk or two when the background falls behind for a moment. The last three rounds
-    // write more than ten times as much as is allowed here.
+    // The ring grows by a chunk or two when background work briefly falls behind. The last three rounds write more than
+    // ten times the growth allowed here.
     assert!(sizes[5] <= sizes[2] + (4 << 20), "the files still grow: {sizes:?}");
     cluster.shutdown().expect("a clean end");
 }
@@ -76,7 +76,7 @@ fn coalescing_reads_a_block_once_however_many_pages_it_changes() {
     while cluster.counters().chunks_recycled == before.chunks_recycled {
         std::thread::yield_now();
     }
-    // Page by page, each of the sixteen would read every block.
+    // If coalescing went page by page, each of the sixteen pages would read every block.
     let read_bytes = storage.read_bytes() - before_bytes;
     assert!(read_bytes < 8 * RECORDS * TEXT_BYTES, "{read_bytes} bytes were read");
     model.check_all(&volume, last);
@@ -88,7 +88,7 @@ fn an_idle_group_does_not_keep_the_log_from_going_round() {
     let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(2));
     let (volume, cluster) =
         EmbeddedCluster::create_on(storage.clone(), small_options()).expect("a new cluster");
-    // Group 5 is written to once, and never hears of its record's being durable by another one.
+    // Group 5 is written only once, so no later record reports to it that this one is durable.
     model.put(&volume, &[PageId::new(5 * 16)], b"once");
     let last = fill(&volume, &mut model, &mut random, 12_000);
     assert!(cluster.counters().chunks_recycled > 20, "{:?}", cluster.counters());
@@ -101,12 +101,13 @@ fn a_full_log_holds_writers_back_and_loses_nothing() {
     let (storage, mut model, mut random) = (ForgettingStorage::new(), Model::default(), Seeded::new(3));
     let mut options = small_options();
     options.allocation_limit = 10_000_000;
-    // Large enough for two fetches of the largest batches, and smaller than what may be unacknowledged.
+    // The log is large enough for two fetches of the largest batches, but smaller than the limit on unacknowledged
+    // bytes.
     options.shard.log_bytes = 24 << 20;
     let (volume, cluster) = EmbeddedCluster::create_on(storage.clone(), options).expect("a new cluster");
     let mut last = model.put(&volume, &[PageId::new(0), PageId::new(20)], b"first");
     volume.wait_durable_blocking(last).expect("durable");
-    // The floor stays here, so nothing can be made into an image, until the writer is held back.
+    // The read floor stays here, which prevents coalescing, until the writer is blocked.
     let floor = last;
     let _unthrottled = redoubt_client::DeferredThrottle::begin();
     while let Some(_room) = volume.try_reserve(2, 8000).expect("not fenced") {

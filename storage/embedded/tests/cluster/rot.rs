@@ -1,4 +1,5 @@
-//! What was durable and rots: found, never believed, never taken for absent, and repaired from the other nodes.
+//! Tests that corruption of durable data is detected, is never returned as valid or mistaken for missing data, and is
+//! repaired from the other nodes.
 
 use std::time::Instant;
 
@@ -41,7 +42,7 @@ fn damage_log(storage: &ForgettingStorage, nodes: &[u16]) -> usize {
     damaged
 }
 
-/// Overwrites a node's page file, but for the `first` superblocks.
+/// Overwrites a node's page file, except for its `first` superblocks.
 fn damage_pages(storage: &ForgettingStorage, node: u16, first: usize) {
     let stores = files(storage, &format!("pages/node-{node}-"));
     assert!(!stores.is_empty(), "node {node} keeps no store");
@@ -74,14 +75,14 @@ fn append(random: &mut Seeded, model: &mut Model, volume: &Volume, steps: u64) -
     last
 }
 
-/// Waits until the nodes have found and repaired as much as they found.
+/// Waits until the nodes have found damage and repaired all of it.
 fn wait_until_repaired(cluster: &ClusterHandle, volume: &Volume, model: &Model) {
     for _ in 0..100_000 {
         let counters = cluster.counters();
         if counters.damage_found > 0 && counters.damage_repaired >= counters.damage_found {
             return;
         }
-        // Reading is what meets damage, and gives the background its turns.
+        // Reads are what detects the damage, and they also let background work run.
         model.check_all(volume, volume.vdl());
     }
     panic!("not repaired: {:?}", cluster.counters());
@@ -93,7 +94,7 @@ fn rot_of_two_nodes_logs_is_met_by_reads_and_repaired() {
     let (storage, volume, cluster) = start(&mut random, &mut model, 150);
     assert!(damage_log(&storage, &[0, 1]) > 40);
     wait_until_repaired(&cluster, &volume, &model);
-    // What the first two got again stands in for the next two, and so on.
+    // The repaired copies of the first two nodes now cover for the next two, and so on.
     assert!(damage_log(&storage, &[2, 3]) > 40);
     model.check_all(&volume, volume.vdl());
     assert!(volume.status().damaged_reads > 0);
@@ -131,7 +132,7 @@ fn rot_of_single_blocks_while_down_is_repaired() {
         let acknowledged = volume.vdl();
         storage.kill(seed);
         drop((volume, cluster));
-        // One sector in thirty of nodes 2 and 5.
+        // Damage one in thirty sectors of nodes 2 and 5.
         for file in files(&storage, "log/") {
             let bytes = storage.durable(&file).expect("there");
             for at in (0..bytes.len()).step_by(SECTOR_BYTES) {
@@ -145,7 +146,7 @@ fn rot_of_single_blocks_while_down_is_repaired() {
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         assert_eq!(volume.vdl(), acknowledged, "seed {seed}");
         model.check_all(&volume, acknowledged);
-        // Enough for the log to go round, which it does only when the damaged nodes have everything again.
+        // Write enough for the log to wrap around, which it can do only once the damaged nodes are fully repaired.
         append(&mut random, &mut model, &volume, 6000);
         assert!(cluster.counters().chunks_recycled > 5, "seed {seed}: {:?}", cluster.counters());
         model.check_all(&volume, volume.vdl());
@@ -160,7 +161,7 @@ fn rot_of_page_images_is_repaired_from_the_other_nodes() {
     let (mut random, mut model) = (Seeded::new(7), Model::default());
     let (storage, volume, cluster) = start(&mut random, &mut model, 6000);
     assert!(cluster.counters().images_written > 0, "{:?}", cluster.counters());
-    // Images and index nodes alike, of two of the three stores; their superblocks are whole.
+    // Damage both images and index nodes in two of the three stores, but leave their superblocks intact.
     damage_pages(&storage, 0, 2);
     damage_pages(&storage, 1, 2);
     model.check_all(&volume, volume.vdl());
@@ -168,7 +169,7 @@ fn rot_of_page_images_is_repaired_from_the_other_nodes() {
     append(&mut random, &mut model, &volume, 6000);
     model.check_all(&volume, volume.vdl());
     let last = volume.vdl();
-    // With the two repaired, two others may go.
+    // Once these two stores are repaired, two others may be lost.
     let is_whole = |_| {
         model.check_all(&volume, last);
         cluster.counters().stores_lost == 0
@@ -196,13 +197,13 @@ fn a_page_store_that_fell_back_in_time_is_not_believed() {
         .map(|name| (name.clone(), storage.durable(&name).expect("there")))
         .collect();
     assert_eq!((old.len(), files(&storage, "pages/").len()), (1, 3));
-    // Changed once, and then only in images: nothing in the log will contradict an older one.
+    // These pages are changed once and then exist only as images, so nothing in the log contradicts an older image.
     let quiet: Vec<PageId> = (32..48).map(PageId::new).collect();
     model.put(&volume, &quiet, b"since then");
     append(&mut random, &mut model, &volume, 8000);
     let last = volume.vdl();
     cluster.shutdown().expect("a clean end");
-    // A device that brings back what it held an hour ago: every checksum in it is right.
+    // Simulate a device that reverts to its earlier content, in which every checksum is valid.
     for (name, bytes) in &old {
         storage.damage(name, 0, bytes);
     }
@@ -213,7 +214,7 @@ fn a_page_store_that_fell_back_in_time_is_not_believed() {
     cluster.shutdown().expect("a clean end");
 }
 
-/// Where a file has page images.
+/// Returns the offsets of the page images in a file.
 fn images_in(storage: &ForgettingStorage, file: &str) -> Vec<u64> {
     block_on(image_offsets(storage, file)).expect("a whole index").into_iter().map(|(_, at)| at).collect()
 }
@@ -224,7 +225,7 @@ fn unreadable_sectors_are_rot() {
     let (storage, volume, cluster) = start(&mut random, &mut model, 3000);
     let last = volume.vdl();
     cluster.shutdown().expect("a clean end");
-    // A lap that has only begun, so that no chunk's last block is next to its last write.
+    // Start a new generation, so that no chunk's last block is adjacent to its last write.
     let (volume, cluster) = EmbeddedCluster::open_on(storage.clone(), small_options()).expect("opened again");
     model.check_all(&volume, last);
     cluster.shutdown().expect("a clean end");
@@ -248,7 +249,7 @@ fn an_unreadable_last_write_is_no_torn_tail() {
     cluster.shutdown().expect("a clean end");
     let chunk = &files(&storage, "log/")[0];
     let end = storage.durable(chunk).expect("there").iter().rposition(|byte| *byte != 0).expect("written");
-    // Both of its ends: either would serve for the other.
+    // Damage both ends of the last write, because either could substitute for the other.
     [end - 4096, end].into_iter().for_each(|at| storage.spoil(chunk, at as u64));
     let error = EmbeddedCluster::open_on(storage, small_options()).err().expect("a refusal").to_string();
     assert!(error.contains(&format!("{chunk} has a bad sector")), "{error}");
@@ -263,7 +264,7 @@ fn scrubbing_repairs_what_nobody_reads() {
     cluster.shutdown().expect("a clean end");
     let mut options = small_options();
     options.shard.scrub_nudges = 40;
-    // Every copy in turn.
+    // Damage each copy in turn.
     for store in files(&storage, "pages/node-") {
         images_in(&storage, &store).into_iter().for_each(|at| storage.damage(&store, at + 20, b"rot"));
         let (_volume, cluster) = EmbeddedCluster::open_on(storage.clone(), options).expect("opened again");

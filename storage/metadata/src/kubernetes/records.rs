@@ -1,10 +1,11 @@
-//! What the Secret holds: a byte for the format, then a zstd frame. Its numbers have 64 bits, little-endian.
+//! The encoding of the Secret's content: a format byte, followed by a zstd frame. Numbers in the frame are 64-bit
+//! little-endian.
 //!
 //! ```text
 //! revision | count | receipt ... | (length, key, revision, length, value) ...
 //! ```
 //!
-//! Revisions are counted here, since a `resourceVersion` is opaque and belongs to the whole object.
+//! The store counts its own revisions, because a `resourceVersion` is opaque and applies to the whole object.
 
 use redoubt_client::{MetadataError, Revised};
 use std::collections::BTreeMap;
@@ -12,18 +13,19 @@ use std::io::Read;
 
 const FORMAT: u8 = 1;
 const RECEIPTS_KEPT: usize = 32;
-/// Kubernetes' limit for a Secret.
+/// Kubernetes' size limit for a Secret.
 const MAX_PACKED_BYTES: usize = 1 << 20;
 const MAX_PLAIN_BYTES: usize = 32 << 20;
-/// The last eighth of both limits is for existing values up to this size, so that elections go on in a full store.
+/// The last eighth of both limits is reserved for updating existing values of up to this size, so that elections still
+/// work when the store is full.
 const SMALL_VALUE_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]
 pub(super) struct Records {
-    /// Of the last write.
+    /// The revision of the last write.
     revision: u64,
-    /// The random numbers of the last writes, the newest first. A write whose answer was lost finds itself by them: the value
-    /// cannot tell, because two processes may write the same one.
+    /// The random IDs of the most recent writes, newest first. A writer whose response was lost looks for its ID here.
+    /// The value cannot identify the write, because two processes may write the same value.
     receipts: Vec<u64>,
     values: BTreeMap<String, Revised>,
 }
@@ -45,7 +47,7 @@ impl Records {
         self.revision.saturating_sub(self.receipts.len() as u64) < revision
     }
 
-    /// The revision of one more write, and the bytes after it.
+    /// Returns the revision that one more write would get, and the encoded records including that write.
     pub(super) fn encode_with(
         &self,
         key: &str,
@@ -69,7 +71,7 @@ impl Records {
         Ok((next.revision, packed))
     }
 
-    /// Nothing if the bytes are damaged. No bytes are a new store.
+    /// Decodes the records. Returns `None` if the bytes are corrupt. Empty input is a new store.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         if bytes.is_empty() {
             return Some(Self::default());

@@ -1,4 +1,4 @@
-//! The store in a Secret: on a real API server, and on a model of one, which can lose answers.
+//! Tests of the Kubernetes store, against a real API server and against a mock that can drop responses.
 
 use super::check_store;
 use parking_lot::Mutex;
@@ -64,10 +64,10 @@ fn a_real_api_server() {
     shell(&format!("kubectl get secrets -l kept=yes | grep -q store; {clear}"));
 }
 
-/// The next write gets no answer.
+/// An injected fault: the next write gets no response.
 struct Loss {
     is_stored: bool,
-    /// Runs before the client notices.
+    /// A callback that runs before the client notices the loss.
     meanwhile: Box<dyn FnOnce() + Send>,
 }
 
@@ -76,7 +76,7 @@ struct Model {
     token: Mutex<&'static str>,
     secret: Mutex<Value>,
     loss: Mutex<Option<Loss>>,
-    /// So many of the next requests are refused with 429.
+    /// One element for each upcoming request that is rejected with 429.
     throttled: Mutex<std::ops::Range<u32>>,
 }
 

@@ -1,4 +1,4 @@
-//! What every metadata store promises.
+//! Tests of the guarantees that every metadata store provides.
 
 mod kubernetes;
 

@@ -18,7 +18,8 @@ fn segments_return_to_a_node_that_they_have_left() {
     nodes.make(SPARE);
     let volume = nodes.create();
     for (from, to) in [(home, SPARE), (SPARE, home)] {
-        // The logs go round, so that the node has images when it leaves and is given images when it returns.
+        // Make the logs wrap around, so that the node has page images when it leaves and must be sent images when it
+        // returns.
         let written = volume.status().redo_bytes;
         while volume.status().redo_bytes < written + options.log_bytes {
             let pages = [0, 1, 17, 18, 33, 34].map(PageId::new);

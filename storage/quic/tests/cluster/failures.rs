@@ -1,4 +1,4 @@
-//! Nodes die and come back; writers overtake one another.
+//! Tests in which nodes fail and restart, and one writer replaces another.
 
 use redoubt_client::VolumeError;
 use redoubt_page::{Lsn, PageId};
@@ -29,7 +29,7 @@ fn what_was_written_is_read_back_and_survives_another_writer() {
     let second = nodes.open();
     assert_eq!(second.vdl(), last);
     model.check_all(&second, last);
-    // The first one learns of it although it writes nothing.
+    // The first writer detects that it is fenced even though it writes nothing.
     eventually("the first writer is fenced", || {
         matches!(volume.try_reserve(1, 100), Err(VolumeError::Fenced { .. }))
     });

@@ -1,4 +1,4 @@
-//! A node that was away gets what it missed from its peers.
+//! Tests that a node that was down gets the records that it missed from its peers.
 
 use redoubt_page::PageId;
 use redoubt_protocol::NodeId;
@@ -25,7 +25,7 @@ fn what_a_node_missed_comes_from_peers() {
         last = model.put(&volume, &[page], format!("missed {round}").as_bytes());
     }
     volume.wait_durable_blocking(last).expect("durable");
-    // The others have all of it, so that the writer keeps nothing of it.
+    // Wait until the other nodes have all records, so that the writer no longer retains them.
     eventually("the five have everything", || {
         let status = volume.status();
         status.groups[0].segments.iter().filter(|segment| segment.view.scl >= last).count() == 5
@@ -37,7 +37,7 @@ fn what_a_node_missed_comes_from_peers() {
     let counters = nodes.shard(absent).counters();
     assert!(counters.peer_record_bytes > 0, "peers sent it: {counters:?}");
     assert_eq!(counters.writer_record_bytes, 0, "the writer did not: {counters:?}");
-    // The writer hears of it without having asked.
+    // The writer is notified without having sent a request.
     eventually("the writer knows that it is complete", || {
         let status = volume.status();
         status.groups[0].segments.iter().all(|segment| segment.view.ready && segment.view.scl >= last)
@@ -56,7 +56,7 @@ fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
     eventually("the writer knows", || {
         segments().iter().any(|segment| segment.node == absent && !segment.view.ready)
     });
-    // Fifty messages, which packing fits into a chunk or two.
+    // This makes fifty messages, which fit in a chunk or two when packed.
     let last = (0..RECORDS / 8).map(|_| model.put(&volume, &pages, &[b'x'; 6500])).max().expect("records");
     volume.wait_durable_blocking(last).expect("durable");
     eventually("five have everything", || {
@@ -71,7 +71,7 @@ fn a_long_gap_costs_its_peer_one_pass_over_the_index() {
         nodes.shard(absent).statuses().iter().any(|status| status.scl >= last)
     });
     assert!(nodes.shard(absent).counters().peer_record_bytes > RECORDS * 6000);
-    // A question that is answered late goes to another peer as well, and each of the five makes its own listing.
+    // A request whose response is late is also sent to another peer, and each of the five peers makes its own listing.
     let passes = (listed(&nodes) - before) / RECORDS;
     assert!(passes <= 10, "{passes} passes");
 }

@@ -1,4 +1,4 @@
-//! A volume on six nodes that are reached over QUIC, each with a shard, a storage and a socket of its own.
+//! Tests of a volume on six nodes connected over QUIC, each with its own shard, storage and socket.
 
 mod draining;
 mod failures;

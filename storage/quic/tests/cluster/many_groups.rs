@@ -11,7 +11,7 @@ use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, all};
 use crate::wiped::{is_whole, names_on};
 
-/// Prints what a step took, in all seven members together.
+/// Runs one step of the test and prints the resources that it used, summed over all seven members.
 fn step<T>(name: &str, work: impl FnOnce() -> T) -> T {
     let stat = || {
         let text = std::fs::read_to_string("/proc/self/stat").expect("Linux");
@@ -28,7 +28,7 @@ fn step<T>(name: &str, work: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Looks seldom, because a status visits every group.
+/// Waits until `condition` holds. It polls infrequently, because a status call visits every group.
 fn wait(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
     while !is_so() {

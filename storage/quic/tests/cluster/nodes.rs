@@ -1,4 +1,4 @@
-//! Six nodes on loopback within the test's process, and the way to a volume on them.
+//! The test harness: six nodes on loopback within the test process, and helpers to open a volume on them.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use redoubt_node::{ShardHandle, ShardOptions};
 use redoubt_protocol::{NodeId, VolumeId, Zone};
 use redoubt_quic::{Addresses, Admitted, Identity, MemberName, NodeAddress, NodeServer, QuicTransport, tls};
 
-/// Where nodes listen: what a cluster keeps in its metadata.
+/// The nodes' addresses, which a real cluster keeps in its metadata store.
 #[derive(Clone, Default)]
 pub struct Listening(Arc<Mutex<HashMap<NodeId, NodeAddress>>>);
 
@@ -30,7 +30,7 @@ impl Addresses for Listening {
     }
 }
 
-/// The nodes, running or not.
+/// The test cluster's nodes, whether running or stopped.
 pub struct Nodes {
     tls: tempfile::TempDir,
     pub listening: Listening,
@@ -39,9 +39,9 @@ pub struct Nodes {
     pub metadata: Arc<dyn MetadataStore>,
     options: ShardOptions,
     pub admitted: Admitted,
-    /// How many shards the next node to start has.
+    /// The number of shards for the next node that starts.
     pub shards: usize,
-    /// Whether the next volume has tail segments: those of its first group on nodes 2, 4 and 6.
+    /// Whether the next volume has tail segments. Those of its first group are on nodes 2, 4 and 6.
     pub has_tails: bool,
     pub segment_pages: u64,
 }
@@ -50,7 +50,7 @@ pub fn all() -> Vec<NodeId> {
     (1..=6).map(NodeId::new).collect()
 }
 
-/// A seventh node, which runs only when a test makes it.
+/// A seventh node, which runs only if a test starts it.
 pub const SPARE: NodeId = NodeId::new(7);
 
 fn with_spare() -> Vec<NodeId> {
@@ -65,12 +65,12 @@ fn options() -> ShardOptions {
 }
 
 impl Nodes {
-    /// Six new nodes.
+    /// Starts six new nodes.
     pub fn start() -> Self {
         Self::start_with(options())
     }
 
-    /// Six new nodes with logs of another size.
+    /// Starts six new nodes with the given options, such as another log size.
     pub fn start_with(options: ShardOptions) -> Self {
         let tls = tempfile::tempdir().expect("a temporary directory");
         let mut members = vec![MemberName::Writer];
@@ -115,11 +115,11 @@ impl Nodes {
         self.running.insert(node, shards);
     }
 
-    /// Stops a node; what it had not flushed is lost.
+    /// Kills a node, losing its unflushed data.
     pub fn kill(&mut self, node: NodeId) {
         let running = self.running.remove(&node).expect("it runs");
         self.storages[&node].kill(u64::from(node.get()));
-        // It cannot flush any more: the end of its shard is an error, or not, if it was idle.
+        // The node can no longer flush, so its shard ends with an error unless it was idle.
         let _ = running.stop();
     }
 
@@ -140,7 +140,7 @@ impl Nodes {
         (receiver, transport)
     }
 
-    /// A new volume.
+    /// Creates a new volume.
     pub fn create(&self) -> Volume {
         let (receiver, transport) = self.connect();
         let zone = |node: NodeId| Zone::new(((node.get() - 1) / 2) as u8);
@@ -157,7 +157,7 @@ impl Nodes {
             .expect("a new volume")
     }
 
-    /// The volume, opened by another writer.
+    /// Opens the existing volume as a new writer.
     pub fn open(&self) -> Volume {
         let (receiver, transport) = self.connect();
         Volume::open(WriterOptions::default(), Arc::clone(&self.metadata), transport, &receiver)
@@ -165,7 +165,7 @@ impl Nodes {
     }
 }
 
-/// Waits until something is so.
+/// Waits until `condition` holds, for at most a minute.
 pub fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_so() {

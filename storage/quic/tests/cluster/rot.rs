@@ -1,4 +1,4 @@
-//! A node in a shard of its own gets from its peers what has rotted on its disk.
+//! Tests that a node with its own shard repairs corrupt data on its disk from its peers.
 
 use redoubt_client::Volume;
 use redoubt_io::{Storage, block_on};
@@ -13,7 +13,7 @@ use crate::wiped::{is_whole, names_on, write};
 
 const SICK: NodeId = NodeId::new(3);
 
-/// Writes until the sick node has made images of so many more chunks, and holds everything.
+/// Writes until the damaged node has coalesced `chunks` more chunks into images, and has all records.
 fn go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
     let recycled = || nodes.shard(SICK).counters().chunks_recycled;
     let (wanted, mut round) = (recycled() + chunks, 0_u64);
@@ -23,7 +23,7 @@ fn go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
         volume.wait_durable_blocking(last).expect("durable");
         volume.set_read_floor(last);
         model.forget_below(last);
-        // Were it left behind, it would be given all pages anyway.
+        // Let the node keep up. If it fell too far behind, it would be sent all pages anyway.
         eventually("it keeps up", || {
             let groups = volume.status().groups;
             groups.iter().all(|g| g.segments.iter().all(|s| s.view.scl.get() + 100 > g.tail.get()))
@@ -33,17 +33,17 @@ fn go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, chunks: u64) {
     });
 }
 
-/// Nodes with small logs, which keep next to nothing in memory.
+/// Starts nodes with small logs and almost no caching.
 fn start() -> Nodes {
     let small =
         ShardOptions { log_bytes: 24 << 20, chunk_bytes: 1 << 20, lazy_chunks: 2, ..ShardOptions::default() };
     Nodes::start_with(ShardOptions { cached_pages: 1, cached_blocks: 1, fresh_bytes: 1024, ..small })
 }
 
-/// Makes the sick node's image of every eighth page unreadable, and counts them.
+/// Makes the damaged node's image of every eighth page unreadable, and returns their number.
 fn spoil_images(nodes: &Nodes) -> usize {
     let storage = &nodes.storages[&SICK];
-    // Its store stands still once the log is within its window.
+    // The node's page store stops changing once the log is within its window.
     eventually("it has made its images", || nodes.shard(SICK).counters().chunks_in_use <= 3);
     let names = block_on(storage.names()).expect("names");
     let file = names.iter().find(|name| name.starts_with("pages/")).expect("a store");
@@ -60,7 +60,7 @@ fn each_damaged_page_costs_no_pass_of_its_own() {
     let (volume, mut model) = (nodes.create(), Model::default());
     let change_all = |model: &mut Model| {
         for page in (0..PAGES).map(PageId::new) {
-            // Too long for a delta, which would leave the image unread.
+            // This change is too long for a delta. With a delta, the image would not be read.
             model.put(&volume, &[page], &[7; 200]);
         }
     };
@@ -117,7 +117,7 @@ fn a_lost_page_store_is_replaced_once_the_others_can_do_without_it() {
         storage.damage(name, 0, &[0x77; 2 * PAGE_BYTES]);
     }
     nodes.restart(SICK);
-    // It is one of the last four, for many looks at its peers.
+    // Keep the node as one of the last four running nodes, for long enough that it checks its peers many times.
     let (begun, mut last) = (std::time::Instant::now(), volume.vdl());
     while begun.elapsed().as_secs() < 2 {
         last = write(&mut model, &volume, 0..1);

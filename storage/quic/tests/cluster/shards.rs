@@ -1,4 +1,5 @@
-//! Nodes with several shards, whose number changes between starts; addresses out of date; more than a window at once.
+//! Tests of nodes with several shards, whose number changes between starts, of stale addresses, and of traffic that
+//! exceeds a flow control window.
 
 use redoubt_client::Volume;
 use redoubt_page::{Lsn, PageId};
@@ -8,7 +9,7 @@ use redoubt_quic::{Addresses, NodeAddress};
 use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, all, eventually};
 
-/// Changes a page of each of so many groups, again and again.
+/// Repeatedly changes one page in each of `groups` groups.
 fn write(model: &mut Model, volume: &Volume, groups: u64) -> Lsn {
     let pages: Vec<PageId> = (0..groups).map(|group| PageId::new(group * SEGMENT_PAGES)).collect();
     let last = (0..20_u8).map(|round| model.put(volume, &pages, &[round; 40])).last().expect("some");
@@ -28,7 +29,7 @@ fn segments_stay_in_their_shards_whatever_the_count() {
     let (mut nodes, mut model) = (Nodes::start(), Model::default());
     let volume = nodes.create();
     let mut check = |shards: usize, groups_before: u64, expect: &[&[u32]]| {
-        // One node at a time, each of which has then missed records that peers with another count give it.
+        // Restart one node at a time. Each then gets its missed records from peers with a different number of shards.
         nodes.shards = shards;
         for node in all() {
             nodes.kill(node);

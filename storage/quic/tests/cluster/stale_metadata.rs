@@ -1,4 +1,4 @@
-//! The metadata store goes back while a writer lives.
+//! Tests in which the metadata store reverts to an older state while a writer is running.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use redoubt_page::PageId;
 use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES};
 
-/// Of a volume with one group.
+/// Copies the metadata of a volume with one group.
 fn backup(nodes: &Nodes) -> Arc<dyn MetadataStore> {
     let copy = MemoryMetadata::default();
     for key in ["volume", "group-00000000"] {

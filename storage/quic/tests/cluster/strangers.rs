@@ -1,4 +1,4 @@
-//! Members of another cluster, members under another's name, and nonsense on the wire.
+//! Tests that nodes reject members of another cluster, members using another member's name, and malformed data.
 
 use std::net::UdpSocket;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use redoubt_quic::{Addresses, Admitted, Identity, MemberName, QuicTransport, tls
 use crate::model::Model;
 use crate::nodes::{Nodes, all, eventually};
 
-/// A transport with another cluster's certificates connects to nobody, and the nodes go on serving.
+/// A transport with another cluster's certificates cannot connect to any node, and the nodes keep serving.
 #[test]
 fn another_authority_and_nonsense_are_refused() {
     let nodes = Nodes::start();
@@ -56,7 +56,7 @@ fn a_member_that_is_taken_off_the_list_is_cut_off() {
     volume.wait_durable_blocking(model.put(&volume, &[PageId::new(1)], b"back")).expect("durable");
 }
 
-/// The authority has signed its certificate, which is not enough.
+/// The node's certificate is signed by the authority, but that alone is not enough.
 #[test]
 fn a_node_that_is_not_on_the_list_is_not_used() {
     let (nodes, admitted, last) = (Nodes::start(), Admitted::default(), NodeId::new(6));
@@ -71,7 +71,7 @@ fn a_node_that_is_not_on_the_list_is_not_used() {
     }
 }
 
-/// A node's certificate does not make a writer: its promise is never made.
+/// A node's certificate does not allow acting as a writer: no segment promises it an epoch.
 #[test]
 fn a_node_cannot_write() {
     let nodes = Nodes::start();

@@ -1,4 +1,5 @@
-//! In a volume of one group, nodes 1, 3 and 5 have the full segments, the others the tails.
+//! Tests of tail segments. In a volume of one group, nodes 1, 3 and 5 have the full segments, and the others have the
+//! tails.
 
 use redoubt_node::ShardOptions;
 use redoubt_protocol::NodeId;
@@ -13,7 +14,7 @@ fn tails_make_no_images_and_a_new_one_takes_none() {
     (nodes.has_tails, nodes.segment_pages) = (true, 64);
     let (volume, mut model) = (nodes.create(), Model::default());
     let [full, tail] = [1, 6].map(NodeId::new);
-    // Until it has shed for the first time, a tail that is short of room makes images.
+    // Until it has trimmed its log for the first time, a tail segment that is short of space builds images.
     let_logs_go_round(&mut model, &volume, &nodes, tail);
     let last = write(&mut model, &volume, 0..10);
     volume.wait_durable_blocking(last).expect("durable");

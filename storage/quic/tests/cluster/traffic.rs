@@ -1,4 +1,4 @@
-//! What travels: long batches compressed, neighbouring pages in one answer.
+//! Tests that large batches are sent compressed, and that adjacent pages arrive in one response.
 
 use redoubt_node::Counters;
 use redoubt_page::PageId;
@@ -17,7 +17,7 @@ fn batches_are_packed_and_pages_come_in_ranges() {
     let counters: Counters = all().into_iter().map(|node| nodes.shard(node).counters()).sum();
     assert!(counters.writer_saved_bytes * 2 > counters.writer_record_bytes, "{counters:?}");
     assert_eq!(counters.pages_served, counters.reads_served * SEGMENT_PAGES);
-    // The logs hold the writer's blocks.
+    // The nodes' logs store the blocks as the writer packed them.
     drop(volume);
     for node in all() {
         nodes.kill(node);

@@ -1,5 +1,5 @@
-//! A node that has lost its disk returns under new segments' names; one that was away for longer than logs reach back
-//! gets pages.
+//! Tests that a node that has lost its disk rejoins with new segment IDs, and that a node that was down for longer than
+//! the logs cover is sent page images.
 
 use redoubt_client::{GroupStatus, SegmentStatus, Volume};
 use redoubt_node::ShardOptions;
@@ -9,7 +9,7 @@ use redoubt_protocol::{NodeId, SegmentId};
 use crate::model::Model;
 use crate::nodes::{Nodes, SEGMENT_PAGES, eventually};
 
-/// Chunks that go round within a test.
+/// Options with logs small enough to wrap around within a test.
 pub fn small_logs() -> ShardOptions {
     ShardOptions {
         log_bytes: 12 << 20,
@@ -29,7 +29,7 @@ pub fn write(model: &mut Model, volume: &Volume, rounds: std::ops::Range<u64>) -
     rounds.map(put).last().expect("some")
 }
 
-/// Writes long items until a node has given up as many chunks of its log again as a log has.
+/// Writes long items until the `watched` node has recycled as many more chunks as its log holds.
 pub fn let_logs_go_round(model: &mut Model, volume: &Volume, nodes: &Nodes, watched: NodeId) {
     let recycled = || nodes.shard(watched).counters().chunks_recycled;
     let before = recycled();
@@ -55,7 +55,7 @@ pub fn names_on(volume: &Volume, node: NodeId) -> Vec<SegmentId> {
     volume.status().groups.iter().map(|group| on(group, node).view.segment).collect()
 }
 
-/// Whether no membership is being changed, and this node's segments hold everything.
+/// Whether no membership change is in progress, and this node's segments have all records up to `upto`.
 pub fn is_whole(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
     let has_all = |group: &GroupStatus| {
         let view = on(group, node).view;
@@ -64,7 +64,7 @@ pub fn is_whole(volume: &Volume, node: NodeId, upto: Lsn) -> bool {
     volume.status().groups.iter().all(has_all)
 }
 
-/// Two lag, a third one of those that have everything loses its disk: it is a voter that remembers nothing.
+/// Two nodes lag, and one of the up-to-date nodes loses its disk, so it is a quorum member without any data.
 fn one_wiped_while_two_lag(options: ShardOptions, goes_round: bool) {
     let mut nodes = Nodes::start_with(options);
     let [first, second, fourth, fifth, sixth] = [1, 2, 4, 5, 6].map(NodeId::new);
@@ -82,7 +82,7 @@ fn one_wiped_while_two_lag(options: ShardOptions, goes_round: bool) {
     volume.wait_durable_blocking(last).expect("four of six are enough");
     nodes.kill(sixth);
     nodes.make(sixth);
-    // Three have what was acknowledged. The new segments are the fourth once they have all of it.
+    // Three nodes have the acknowledged records. The new segments become the fourth copy once they have caught up.
     let waiting = write(&mut model, &volume, 140..150);
     volume.wait_durable_blocking(waiting).expect("the groups are repaired");
     assert!(volume.status().groups.iter().all(|group| on(group, sixth).view.scl >= group.tail));
@@ -99,7 +99,7 @@ fn one_wiped_while_two_lag(options: ShardOptions, goes_round: bool) {
     });
     let images = nodes.shard(sixth).counters().peer_images;
     assert_eq!(images > 0, goes_round, "{images} pages came in the place of records");
-    // Now four of six are needed that the new ones are among, for writing, for opening and for reading.
+    // Now every four-of-six quorum must include the new segments, for writing, recovery and reading.
     eventually("the fifth has everything", || is_whole(&volume, fifth, waiting));
     nodes.kill(first);
     nodes.kill(second);
@@ -142,7 +142,7 @@ fn a_node_that_was_away_for_longer_than_a_log_gets_pages() {
     nodes.kill(second);
     let last = write(&mut model, &volume, 50..60);
     volume.wait_durable_blocking(last).expect("durable");
-    // What came as pages is there after a restart too.
+    // The data received as page images survives a restart.
     nodes.kill(sixth);
     nodes.restart(sixth);
     drop(volume);

@@ -7,7 +7,7 @@ use rustls::crypto::ring::cipher_suite::{
     TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 as TLS12, TLS13_AES_128_GCM_SHA256 as TLS13,
 };
 
-/// Two ends that have exchanged so many records.
+/// Returns the two ends of a connection that has exchanged `sequence` records.
 fn pair(suite: SupportedCipherSuite, sequence: u64) -> [Records; 2] {
     let keys = |byte: u8| {
         let (key, iv, secret) = ([byte; 16], [byte; 12], vec![byte; suite.tls13().map_or(0, |_| 32)]);
@@ -161,7 +161,7 @@ fn each_renegotiation_gets_one_warning_and_the_connection_goes_on() {
     }
     assert!(server.can_suspend());
 
-    // A client that does not read cannot make the warnings pile up.
+    // Warnings do not accumulate for a client that does not read.
     (0..3).try_for_each(|_| client.seal(Handshake, &[CLIENT_HELLO, 0, 0, 0].repeat(4000))).expect("sealed");
     receive(&mut server, &client.unsent, 99);
     assert!(server.ended_by.is_none() && server.unsent.len() < MAX_UNSENT_BYTES + 31);
