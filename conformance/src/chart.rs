@@ -1,5 +1,5 @@
-//! The score as a picture: three bars, and below them every file as a cell, the greener the more of
-//! its statements match.
+//! Draws the score as a chart: three bars, and below them one cell per file. The more of a file's statements match, the
+//! greener its cell.
 
 use crate::score::{FileScore, Score, percent};
 use std::fmt::Write;
@@ -11,7 +11,7 @@ const CELL_HEIGHT: usize = 19;
 const LEFT: usize = 20;
 const GRID_TOP: usize = 190;
 
-/// The chart as SVG.
+/// Returns the chart as SVG.
 pub fn draw(score: &Score) -> String {
     let rows = score.files.len().div_ceil(COLUMNS);
     let height = GRID_TOP + rows * CELL_HEIGHT + 40;
@@ -40,7 +40,7 @@ pub fn draw(score: &Score) -> String {
     );
     text(&mut out, LEFT, 164, 12, "#52606d", &trouble);
     for (index, file) in score.files.iter().enumerate() {
-        // Down the columns, so that the schedule's order reads as in a table.
+        // The cells are filled column by column, so that the schedule reads from top to bottom.
         let (column, row) = (index / rows, index % rows);
         cell(&mut out, LEFT + column * CELL_WIDTH, GRID_TOP + row * CELL_HEIGHT, file);
     }
@@ -75,7 +75,7 @@ fn bar(out: &mut String, y: usize, name: &str, part: usize, whole: usize) {
 
 fn cell(out: &mut String, x: usize, y: usize, file: &FileScore) {
     let share = percent(file.matched, file.total) / 100.0;
-    // From near white to a mid green on which black text can still be read.
+    // The colour ranges from near white to a mid green on which black text is still readable.
     let mix = |from: f64, to: f64| (from + (to - from) * share).round();
     let colour = format!("rgb({},{},{})", mix(246.0, 104.0), mix(247.0, 190.0), mix(248.0, 135.0));
     let edge = match (file.crashed || file.hung, file.passed) {

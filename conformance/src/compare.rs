@@ -1,32 +1,32 @@
-//! Which statements of a file had the same answer from us as from PostgreSQL.
+//! Determines which statements of a file returned the same result in Redoubt as in PostgreSQL.
 //!
-//! PostgreSQL's run is recorded twice, in clusters whose object and transaction numbers start
-//! differently. What the two recordings say alike must be said so by us too, to the letter. A number
-//! in which they differ (an OID, a process id, a time) is one that no server can repeat: any number
-//! does there. A line in which they differ otherwise must only be of the same kind.
+//! PostgreSQL's run is recorded twice, in clusters whose OIDs and transaction IDs start at different values. Where the
+//! two recordings agree, Redoubt's output must match exactly. A number in which they differ (an OID, a process ID, a
+//! time) is not reproducible, so any number is accepted there. A line in which they differ in any other way only has to
+//! be of the same kind.
 
 use crate::recording::{Ended, Exchange};
 
-/// One statement of the reference with PostgreSQL's two recordings of it.
+/// One statement of the reference run, as it appears in both recordings of PostgreSQL.
 pub struct Expected {
-    /// The first recording.
+    /// The statement and its response in the first recording.
     pub first: Exchange,
-    /// The second, or nothing if it has no such statement.
+    /// The same in the second recording, or `None` if that has no such statement.
     pub second: Option<Exchange>,
 }
 
-/// What became of one statement of the reference.
+/// The result of comparing one statement of the reference run with Redoubt's run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compared {
-    /// Our exchange with this index has the same text and the same answer.
+    /// Redoubt's exchange at this index has the same statement and the same response.
     Same(usize),
-    /// Our exchange with this index has the same text and another answer.
+    /// Redoubt's exchange at this index has the same statement but a different response.
     Differs(usize),
-    /// We never got there, or sent something else.
+    /// The statement was not sent to Redoubt: the run ended earlier, or psql sent something else.
     Missing,
 }
 
-/// Pairs the two recordings of the reference.
+/// Pairs up the statements of PostgreSQL's two recordings.
 pub fn pair(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expected> {
     let partners = align(&first, second);
     first
@@ -36,8 +36,8 @@ pub fn pair(first: Vec<Exchange>, second: &[Exchange]) -> Vec<Expected> {
         .collect()
 }
 
-/// Judges every statement of the reference, in order. Statements are aligned by their texts, so that
-/// one that psql sends more or less (as `\d` does after an error) costs no others.
+/// Compares every statement of the reference run with Redoubt's run, in order. Statements are aligned by their text, so
+/// that an extra or missing statement (as `\d` causes after an error) does not affect the others.
 pub fn compare(expected: &[Expected], ours: &[Exchange]) -> Vec<Compared> {
     let first: Vec<&Exchange> = expected.iter().map(|expected| &expected.first).collect();
     let partners = align(&first, ours);
@@ -62,14 +62,14 @@ fn same(expected: &Expected, ours: &Exchange) -> bool {
         return false;
     }
     if first.answer.len() != second.answer.len() {
-        // Not even the number of rows repeats; an answer of the same kind is all there is to ask.
+        // Even the number of rows is not reproducible, so only the kinds of lines can be compared.
         return kinds(&first.answer) == kinds(&ours.answer);
     }
     first.answer.len() == ours.answer.len()
         && first.answer.iter().zip(&second.answer).zip(&ours.answer).all(|((a, b), c)| same_text(a, b, c))
 }
 
-/// The kinds of an answer's lines, repeated ones once.
+/// Returns the kinds of a response's lines, with consecutive duplicates removed.
 fn kinds(answer: &[String]) -> Vec<&str> {
     let mut kinds: Vec<&str> = answer.iter().map(|line| kind(line)).collect();
     kinds.dedup();
@@ -80,7 +80,7 @@ fn kind(line: &str) -> &str {
     line.split(' ').next().unwrap_or_default()
 }
 
-/// Whether `ours` says what both recordings say.
+/// Whether `ours` matches the parts on which both recordings agree.
 fn same_text(first: &str, second: &str, ours: &str) -> bool {
     if first == second {
         return first == ours;
@@ -95,7 +95,7 @@ fn same_text(first: &str, second: &str, ours: &str) -> bool {
     kind(first) == kind(ours) && first.matches('\u{1f}').count() == ours.matches('\u{1f}').count()
 }
 
-/// A text cut between digits and everything else.
+/// Splits a text into runs of digits and runs of other characters.
 fn words(text: &str) -> Vec<&str> {
     let mut words = Vec::new();
     let mut rest = text;
@@ -113,8 +113,8 @@ fn is_number(word: &str) -> bool {
     word.as_bytes().first().is_some_and(u8::is_ascii_digit)
 }
 
-/// The text by which statements are aligned: long numbers, which may be OIDs, count as equal here
-/// (and are compared in earnest afterwards).
+/// Returns the text by which statements are aligned. Long numbers, which may be OIDs, are masked here and compared
+/// properly later.
 fn key(statement: &str) -> String {
     words(statement)
         .into_iter()
@@ -122,12 +122,13 @@ fn key(statement: &str) -> String {
         .collect()
 }
 
-/// The longest common subsequence by text: for every left one the index of its right partner.
+/// Aligns two runs by the longest common subsequence of their statements. Returns the index in `right` that matches
+/// each exchange of `left`.
 fn align<E: std::borrow::Borrow<Exchange>>(left: &[E], right: &[Exchange]) -> Vec<Option<usize>> {
     let a: Vec<String> = left.iter().map(|exchange| key(&exchange.borrow().statement)).collect();
     let b: Vec<String> = right.iter().map(|exchange| key(&exchange.statement)).collect();
     let width = b.len() + 1;
-    // lengths[i][j]: of the common subsequence of a[i..] and b[j..].
+    // lengths[i][j] is the length of the longest common subsequence of a[i..] and b[j..].
     let mut lengths = vec![0u32; (a.len() + 1) * width];
     for i in (0..a.len()).rev() {
         for j in (0..b.len()).rev() {

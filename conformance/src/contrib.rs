@@ -1,4 +1,4 @@
-//! The suites that PostgreSQL's `contrib` has for the extensions that are built in here, and that of PL/pgSQL.
+//! Runs PostgreSQL's `contrib` suites for the extensions that Redoubt has built in, and the suite of PL/pgSQL.
 
 use crate::compare::{Expected, pair};
 use crate::recording::{load, save};
@@ -10,7 +10,8 @@ use crate::target::Target;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Not `postgres_fdw`: PostgreSQL itself fails that suite in this harness.
+/// The extensions whose suites are run. `postgres_fdw` is omitted because PostgreSQL itself fails that suite in this
+/// harness.
 const EXTENSIONS: &[&str] = &[
     "amcheck",
     "bloom",
@@ -40,21 +41,22 @@ const EXTENSIONS: &[&str] = &[
     "uuid-ossp",
 ];
 
-/// These use several connections, whose messages the proxy may reorder. Their files are judged, and not their statements.
+/// The suites that use several connections, whose messages the proxy may reorder. They are scored by whole files, not
+/// by statements.
 const UNRECORDED: &[&str] = &["dblink", "pgrowlocks"];
 
 /// One extension's suite.
 pub struct Contrib {
-    /// The extension.
+    /// The name of the extension.
     pub name: &'static str,
-    /// In the order of its Makefile.
+    /// The regression files, in the order of the extension's Makefile.
     files: Vec<String>,
-    /// Those for the isolation tester.
+    /// The specs for the isolation tester.
     specs: Vec<String>,
 }
 
 impl Contrib {
-    /// Those of all extensions that have one.
+    /// Returns the suites of all extensions that have one.
     pub fn all(suite: &Suite) -> Result<Vec<Contrib>, String> {
         let of = |name| {
             let makefile = read(&directory(suite, name).join("Makefile"))?;
@@ -69,7 +71,7 @@ impl Contrib {
         Ok(all)
     }
 
-    /// Runs it on a new Redoubt. Also returns the differences that pg_regress has found.
+    /// Runs the suite on a new Redoubt server. Returns the run of each file, and the differences that pg_regress found.
     pub fn run(&self, suite: &Suite) -> Result<(Vec<FileRun>, String), String> {
         let home = scratch_dir("contrib");
         self.run_on(
@@ -79,7 +81,7 @@ impl Contrib {
         )
     }
 
-    /// PostgreSQL's answers, file by file. They are recorded once and kept.
+    /// Returns PostgreSQL's responses for each file. They are recorded on first use and then cached.
     pub fn expected(&self, suite: &Suite) -> Result<Vec<Vec<Expected>>, String> {
         if UNRECORDED.contains(&self.name) {
             return Ok(self.files.iter().chain(&self.specs).map(|_| Vec::new()).collect());
@@ -132,7 +134,8 @@ fn directory(suite: &Suite, extension: &str) -> PathBuf {
     if extension == "plpgsql" { suite.plpgsql() } else { suite.contrib().join(extension) }
 }
 
-/// Copies the suite of `dblink` without the test of libpq's service files, which asks an LDAP server that is not ours.
+/// Copies the suite of `dblink` without the test of libpq's service files, which contacts an LDAP server that the tests
+/// do not own.
 fn without_service_files(original: &Path, copy: PathBuf) -> Result<PathBuf, String> {
     for file in ["sql/dblink.sql", "expected/dblink.out"] {
         let (mut text, path) = (read(&original.join(file))?, copy.join(file));
@@ -147,7 +150,7 @@ fn without_service_files(original: &Path, copy: PathBuf) -> Result<PathBuf, Stri
     Ok(copy)
 }
 
-/// The words after the beginning of an assignment, for a build with zlib.
+/// Returns the words of the Makefile line that starts with `assignment`, assuming a build with zlib.
 fn listed(makefile: &str, assignment: &str) -> Vec<String> {
     let text = makefile.replace("\\\n", " ").replace("$(CF_PGP_TESTS)", "pgp-compression");
     let list = text.lines().find_map(|line| line.strip_prefix(assignment));

@@ -1,20 +1,20 @@
-//! Other servers that tests run beside Redoubt, unpacked from Debian's packages.
+//! Third-party servers that tests run alongside Redoubt, unpacked from Debian's packages.
 
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-/// It is killed when dropped.
+/// A running third-party server. The process is killed on drop.
 pub struct Daemon(Child);
 
 impl Daemon {
-    /// Where `tools/fetch-postgresql NAME` has unpacked it.
+    /// Returns the directory into which `tools/fetch-postgresql NAME` unpacked the server.
     pub fn root(name: &str) -> PathBuf {
         crate::server::fetched(name)
     }
 
-    /// The program, with the libraries that were unpacked beside it.
+    /// Returns a command that runs the server with the libraries unpacked along with it.
     pub fn command(name: &str) -> Command {
         let root = Daemon::root(name);
         let mut command = Command::new(root.join("usr/sbin").join(name));
@@ -22,7 +22,7 @@ impl Daemon {
         command
     }
 
-    /// Returns when it listens on this port of 127.0.0.1.
+    /// Spawns the server and waits until it listens on `port` of 127.0.0.1.
     pub fn start(command: &mut Command, port: u16) -> Daemon {
         let (mut daemon, begun) = (Daemon(command.spawn().expect("it starts")), Instant::now());
         while TcpStream::connect(("127.0.0.1", port)).is_err() {

@@ -1,11 +1,11 @@
 //! Seeded random choices.
 
-/// A small generator (xorshift).
+/// A small seeded random number generator (xorshift).
 #[derive(Clone)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// The same seed gives the same rolls.
+    /// Creates a generator. The same seed always gives the same sequence.
     pub fn new(seed: u64) -> Dice {
         let mut dice = Dice((seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         for _ in 0..8 {
@@ -14,7 +14,7 @@ impl Dice {
         dice
     }
 
-    /// Below `sides`.
+    /// Returns a random number in `0..bound`.
     pub fn roll(&mut self, sides: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -22,17 +22,17 @@ impl Dice {
         (self.0 >> 11) as usize % sides
     }
 
-    /// True so many times in a hundred.
+    /// Returns true with a probability of `percent` in 100.
     pub fn in_hundred(&mut self, chances: usize) -> bool {
         self.roll(100) < chances
     }
 
-    /// From `low` to `high`, both included.
+    /// Returns a random number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: i32, high: i32) -> i32 {
         low + self.roll((high - low + 1) as usize) as i32
     }
 
-    /// Replaces each `{a|b}` by one alternative. Between blanks, `||` is SQL's operator.
+    /// Replaces each `{a|b}` in the text with one random alternative. `||` between spaces is kept as the SQL operator.
     pub fn choose(&mut self, text: &str) -> String {
         let mut text = text.replace(" || ", "\0");
         while let Some(start) = text.rfind('{') {
@@ -44,7 +44,7 @@ impl Dice {
         text.replace('\0', " || ")
     }
 
-    /// One of these.
+    /// Returns a random element of the slice.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.roll(of.len())]
     }

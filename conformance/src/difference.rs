@@ -1,28 +1,29 @@
-//! In what way two answers to one statement differ, so that the score can tell wrong rows from other plans.
+//! Classifies how two responses to a statement differ, so that the score can distinguish wrong rows from different
+//! plans.
 
 use crate::recording::Exchange;
 
-/// The kinds, worst first.
+/// The kinds of difference between Redoubt's and PostgreSQL's responses, most serious first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference {
-    /// Other rows, columns or row counts.
+    /// The rows, columns or row counts differ.
     Rows,
-    /// The same, from a statement that names a system catalog, view or function.
+    /// Like `Rows`, but the statement refers to a system catalog, view or function.
     CatalogRows,
     /// Only PostgreSQL fails.
     MissingError,
     /// Only Redoubt fails.
     Error,
-    /// The same rows in another order.
+    /// The same rows are returned in a different order.
     RowOrder,
-    /// Other notices, or both fail in other words.
+    /// The notices differ, or both servers fail with different messages.
     Message,
-    /// EXPLAIN shows another plan or estimate.
+    /// EXPLAIN shows a different plan or estimate.
     PlanText,
 }
 
 impl Difference {
-    /// Every kind.
+    /// All kinds of difference.
     pub const ALL: [Difference; 7] = [
         Difference::Rows,
         Difference::CatalogRows,
@@ -33,7 +34,7 @@ impl Difference {
         Difference::PlanText,
     ];
 
-    /// The kind for two answers that are known to differ.
+    /// Classifies two responses that are known to differ.
     pub fn between(theirs: &Exchange, ours: &Exchange) -> Difference {
         match (theirs.errors.is_empty(), ours.errors.is_empty()) {
             (true, false) => return Difference::Error,
@@ -60,7 +61,7 @@ impl Difference {
         }
     }
 
-    /// Its name in the score.
+    /// Returns the name of this kind in the score.
     pub fn name(self) -> &'static str {
         match self {
             Difference::Rows => "rows",

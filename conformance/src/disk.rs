@@ -1,43 +1,44 @@
-//! What the kernel counts for the block device below a path. The counts are the whole disk's, whoever caused them.
+//! Reads the kernel's I/O counters for the block device that contains a path. The counters cover the whole disk and all
+//! processes.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// How often the device has been told to flush its cache, if the kernel counts that for it. Flushes that the kernel has
-/// put together count once.
+/// Returns the number of cache flushes sent to the device, if the kernel counts them for it. Flushes that the kernel
+/// merged count once.
 pub fn device_flushes(path: &Path) -> Option<u64> {
     counter(path, 15)
 }
 
-/// Bytes that the device has been given to write.
+/// Returns the number of bytes written to the device.
 pub fn device_written_bytes(path: &Path) -> Option<u64> {
     counter(path, 6).map(|sectors| sectors * 512)
 }
 
-/// Read requests that the device has completed, and their bytes.
+/// Returns the number of read requests that the device has completed, and their total bytes.
 pub fn device_reads(path: &Path) -> Option<(u64, u64)> {
     counter(path, 0).zip(counter(path, 2).map(|sectors| sectors * 512))
 }
 
-/// Whether nothing but a flush makes a write durable there: it has a cache, and cannot write past it.
+/// Whether writes to the device are durable only after a flush: it has a write-back cache and does not support FUA.
 pub fn device_needs_flushes(path: &Path) -> bool {
     let says = |name, expect| attribute(path, name).is_some_and(|text| text.trim() == expect);
     says("queue/write_cache", "write back") && says("queue/fua", "0")
 }
 
-/// Older kernels have fewer of them.
+/// Returns one counter of the device's `stat` file. Older kernels have fewer counters.
 fn counter(path: &Path, place: usize) -> Option<u64> {
     attribute(path, "stat")?.split_ascii_whitespace().nth(place)?.parse().ok()
 }
 
 fn attribute(path: &Path, name: &str) -> Option<String> {
     let device = fs::metadata(path).ok()?.dev();
-    // As makedev(3) puts them together.
+    // This reverses the encoding of makedev(3).
     let major = ((device >> 32) & 0xffff_f000) | ((device >> 8) & 0xfff);
     let minor = ((device >> 12) & 0xffff_ff00) | (device & 0xff);
     let mut place = fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-    // The whole disk counts for its partitions.
+    // For a partition, use the attributes of the whole disk.
     if place.join("partition").exists() {
         place.pop();
     }

@@ -1,9 +1,9 @@
-//! Every query of the suite in both executors: a proxy that asks twice before it forwards.
+//! A proxy that runs every query in both of Redoubt's executors and compares the results.
 //!
-//! It stands between psql and the server. Before a query goes to the server as psql sent it, the proxy asks the same
-//! with `redoubt.executor` set to `datafusion`, and if that ran, to `row`, each behind a savepoint that is taken
-//! back. So both see the same transaction, and the file's run is what it would be without them. DataFusion forced falls back to
-//! nothing: what it refuses has not run, and what it answers it has computed.
+//! The proxy sits between psql and the server. Before it forwards a query, it runs the query with `redoubt.executor`
+//! set to `datafusion` and, if that worked, to `row`, each inside a savepoint that is then rolled back. So both
+//! executors see the same transaction, and the test file behaves as it would without the proxy. When DataFusion is
+//! forced there is no fallback: a query that it rejects has not run, and a result that it returns was computed by it.
 
 mod answer;
 mod connection;
@@ -14,19 +14,20 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// How DataFusion's refusal ends (SQLSTATE `0A000`); what stands before it is the reason.
+/// The end of the error message (SQLSTATE `0A000`) with which DataFusion rejects a query. The text before it is the
+/// reason.
 const REFUSAL: &str = " in DataFusion is not supported yet";
 
-/// A query whose answers differ.
+/// A query whose results differ between the two executors.
 #[derive(Clone, Debug)]
 pub struct Disagreement {
-    /// The suite's file.
+    /// The test file that contains the query.
     pub file: String,
-    /// The query.
+    /// The text of the query.
     pub statement: String,
-    /// What the row executor answers, a line a row.
+    /// The row executor's result, one line per row.
     pub row: String,
-    /// What DataFusion answers.
+    /// DataFusion's result, one line per row.
     pub datafusion: String,
 }
 
@@ -40,30 +41,31 @@ impl std::fmt::Display for Disagreement {
     }
 }
 
-/// What came of the queries so far.
+/// The outcomes of all queries compared so far.
 #[derive(Clone, Debug, Default)]
 pub struct ExecutorTally {
-    /// Queries met.
+    /// The number of queries seen.
     pub queries: usize,
-    /// Those that DataFusion ran to their end.
+    /// The number of queries that DataFusion ran to completion.
     pub ran: usize,
-    /// Those of them without FROM, which the planner may have computed.
+    /// The number of completed queries that have no FROM clause, and that the planner may therefore have evaluated
+    /// itself.
     pub ran_without_from: usize,
-    /// Those that fail, in the same way in both.
+    /// The number of queries that failed with the same error in both executors.
     pub failed_alike: usize,
-    /// Why DataFusion did not run the others, counted.
+    /// The number of queries that did not run in DataFusion, by reason.
     pub refused: BTreeMap<String, usize>,
-    /// Those whose answers differ.
+    /// The queries whose results differ.
     pub disagreements: Vec<Disagreement>,
 }
 
 impl ExecutorTally {
-    /// How many queries did not get as far as running in DataFusion.
+    /// Returns the number of queries that did not run in DataFusion.
     pub fn not_run(&self) -> usize {
         self.refused.values().sum()
     }
 
-    /// The counts and the commonest reasons, as text.
+    /// Formats the counts and the most common reasons as text.
     pub fn table(&self, reasons: usize) -> String {
         let mut out = format!(
             "queries {}\n  ran in DataFusion {}, {} of them without FROM\n  failed alike in both executors {}\n  did not run in DataFusion {}\n",
@@ -110,17 +112,17 @@ impl ExecutorTally {
     }
 }
 
-/// What came of one query.
+/// The outcome of trying one query in both executors.
 enum Found {
-    /// It did not run in DataFusion, for this reason.
+    /// The query did not run in DataFusion, for this reason.
     NotAsked(String),
-    /// DataFusion and the row executor have answered.
+    /// The query ran, with these results from DataFusion and from the row executor.
     Asked(Box<[Answer; 2]>),
 }
 
-/// A listening proxy. It serves until the process ends.
+/// The proxy that compares the executors. It keeps listening until the process ends.
 pub struct BothExecutors {
-    /// Where clients connect.
+    /// The port that clients connect to.
     pub port: u16,
     shared: Arc<Shared>,
 }
@@ -137,7 +139,7 @@ struct State {
 }
 
 impl BothExecutors {
-    /// Listens on a port of its own in front of the server on `upstream_port`.
+    /// Starts the proxy on a free port, in front of the server on `upstream_port`.
     pub fn start(upstream_port: u16) -> std::io::Result<BothExecutors> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
@@ -146,19 +148,19 @@ impl BothExecutors {
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let shared = Arc::clone(&serving);
-                // A connection that breaks is the client's to notice.
+                // A broken connection is ignored here, because the client reports it.
                 std::thread::spawn(move || connection::serve(&shared, client).ok());
             }
         });
         Ok(BothExecutors { port, shared })
     }
 
-    /// Names the file that is run from now on.
+    /// Sets the name of the test file to which the following queries belong.
     pub fn begin(&self, file: &str) {
         self.shared.lock().file = file.to_string();
     }
 
-    /// What has come of all queries.
+    /// Returns the outcomes of all queries so far.
     pub fn tally(&self) -> ExecutorTally {
         self.shared.lock().tally.clone()
     }

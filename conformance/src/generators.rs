@@ -1,4 +1,5 @@
-//! Generators of random work that Redoubt has to answer as PostgreSQL does. Each covers one dimension; see `README.md`.
+//! Generators of random workloads for which Redoubt must return the same results as PostgreSQL. Each covers one area of
+//! behaviour; see `README.md`.
 
 mod ageing;
 mod changes;
@@ -33,10 +34,10 @@ pub use replicas::ReplicaPorts;
 pub use schemas::SchemaHistory;
 pub use switches::SWITCHES_QUERY;
 
-/// What Redoubt has to be started with, for the subscriber.
+/// The settings that Redoubt must be started with, so that the subscriber works.
 pub const OUR_SETTINGS: &[&str] = &["wal_level=logical"];
 
-/// Every generator.
+/// All generators.
 pub const ALL: &[Generator] = &[
     Generator { name: "queries", cases: 400, run: queries },
     Generator { name: "ordered", cases: 3000, run: ordered },
@@ -55,18 +56,18 @@ pub const ALL: &[Generator] = &[
     session_state::GENERATOR,
 ];
 
-/// One kind of random work.
+/// A generator of one kind of random workload.
 pub struct Generator {
-    /// What `--only` calls it.
+    /// The name that selects this generator in `--only`.
     pub name: &'static str,
-    /// How many cases of a seed run by default, and in `make test-all`.
+    /// The number of cases per seed, by default and in `make test-all`.
     pub cases: usize,
     run: fn(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<(), String>,
 }
 
 impl Generator {
-    /// Writes to the tables that Redoubt's directory has, runs the first cases of a seed, and checks what they leave.
-    /// Whatever ends the run early counts as a difference.
+    /// Writes to the tables already in Redoubt's data directory, runs the first `cases` cases of a seed, and checks the
+    /// resulting data. An error that ends the run early counts as a difference.
     pub fn run_and_check(&self, servers: &Servers, seed: u64, cases: usize) -> Tally {
         let mut tally = Tally::default();
         match switches::set_batch_rows(servers, seed)
@@ -81,37 +82,40 @@ impl Generator {
     }
 }
 
-/// Two servers on 127.0.0.1. PostgreSQL is new; Redoubt is new or has the directory of an earlier release.
+/// The two servers under comparison, on 127.0.0.1. PostgreSQL is new; Redoubt is new or runs on a data directory from
+/// an earlier release.
 pub struct Servers<'a> {
-    /// Where Redoubt listens.
+    /// Redoubt's port.
     pub our_port: u16,
-    /// Where PostgreSQL listens.
+    /// PostgreSQL's port.
     pub their_port: u16,
-    /// Where Redoubt's reader and standby do, if it has them.
+    /// The ports of Redoubt's reader and standby, if it has them.
     pub replicas: Option<ReplicaPorts>,
-    /// Whether `our_port` is that of [`crate::Switchovers`]. Work that would keep a session from moving is left out then.
+    /// Whether `redoubt_port` belongs to the [`crate::Switchovers`] proxy. If so, generators omit work that would
+    /// prevent a session from being moved.
     pub has_switchovers: bool,
-    /// PostgreSQL's programs.
+    /// The suite that provides PostgreSQL's programs.
     pub suite: &'a Suite,
     /// Runs `redoubt ctl check` with these options.
     pub check_integrity: &'a dyn Fn(&[String]) -> Result<(), String>,
 }
 
 impl Servers<'_> {
-    /// Checks these tables of the database `postgres`; without any, all of it with its catalogs.
+    /// Checks the integrity of these tables of the database `postgres`. With no tables, checks the whole database and
+    /// its catalogs.
     fn check_tables(&self, tables: &[impl AsRef<str>]) -> Result<(), String> {
         let tables = tables.iter().map(|table| format!("--table={}", table.as_ref()));
         (self.check_integrity)(&tables.chain(["--database=postgres".into()]).collect::<Vec<_>>())
     }
 
-    /// Counts damage as a difference. `case` is what has led to it.
+    /// Checks the tables and records any corruption as a difference. `case` describes the statements that led to it.
     fn record_damage(&self, tally: &mut Tally, case: &str, tables: &[&str]) {
         if let Err(report) = self.check_tables(tables) {
             tally.record(case, Answers::Different(report));
         }
     }
 
-    /// One of PostgreSQL's clients, for the database `postgres` at a port.
+    /// Returns a command that runs one of PostgreSQL's client programs against the database `postgres` on `port`.
     fn client(&self, program: &str, port: u16) -> Command {
         let mut command = self.suite.program(program);
         command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres", "-d", "postgres"]);
@@ -131,7 +135,7 @@ impl Servers<'_> {
     }
 }
 
-/// The generator of this name.
+/// Returns the generator with this name.
 pub fn named(name: &str) -> Result<&'static Generator, String> {
     ALL.iter().find(|generator| generator.name == name).ok_or_else(|| {
         let names: Vec<&str> = ALL.iter().map(|generator| generator.name).collect();
@@ -139,7 +143,8 @@ pub fn named(name: &str) -> Result<&'static Generator, String> {
     })
 }
 
-/// Plays a script that a failed case has printed, and shortens it. The names of its sessions tell which generator it is from.
+/// Replays and minimizes a script printed by a failed case. The script's session names identify the generator that it
+/// came from.
 pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
     if scripted::is_script(script) {
         scripted::replay(servers, script)
@@ -178,10 +183,10 @@ fn views(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Resul
         .ask(servers, seed, queries, tally)
 }
 
-/// What a run of [`RandomQueries`] reads and compares.
+/// The set-up for a run of [`RandomQueries`], and how its results are compared.
 struct Questions<'a> {
     set_up: &'a str,
-    /// Those that age.
+    /// The tables to age during the run.
     tables: &'a [&'a str],
     rows: Rows,
 }
@@ -194,10 +199,12 @@ impl Questions<'_> {
         queries: impl Iterator<Item = String>,
         tally: &mut Tally,
     ) -> Result<(), String> {
-        /// A SET discards cached plans, which some runs of queries are meant to reuse.
+        /// The number of queries between changes of the settings. A SET discards cached plans, which some sequences of
+        /// queries are meant to reuse.
         const QUERIES_PER_DRAW: usize = 10;
         const QUERIES_PER_AGEING: usize = 15;
-        /// Whether a change of these meets a subquery with too many rows is up to the plan, so they may differ.
+        /// Resets the scratch tables. Their contents may differ between the servers, because the plan determines
+        /// whether a change to them hits a subquery that returns too many rows.
         const REFILL: &str = "DELETE FROM scratch; INSERT INTO scratch SELECT a, b FROM s2; \
         DELETE FROM scratch_parts; INSERT INTO scratch_parts SELECT a, b FROM s2";
         let (mut both, mut switches) = (SideBySide::new(servers, self.set_up)?, Switches::new(servers, seed));

@@ -1,15 +1,15 @@
-//! `redoubt ctl check` as the last step of a test: whatever it has done, indexes and constraints agree with the rows.
-//! A `Target` has the same as a method, `Target::check_integrity`.
+//! Runs `redoubt ctl check` as the last step of a test, to verify that indexes and constraints are consistent with the
+//! rows. `Target::check_integrity` does the same for a `Target`.
 
 use crate::server::{Server, redoubt_binary};
 use std::path::Path;
 use std::process::Command;
 
-/// Checks what `options` select of the cluster that runs in `dir`. Other sessions may go on, but the check waits for
-/// one that holds a table exclusively.
+/// Checks the objects that `options` select in the cluster running in `dir`. Other sessions may keep running, but the
+/// check waits for any that holds an exclusive table lock.
 ///
 /// # Errors
-/// What `binary` has printed, if something is damaged or could not be checked.
+/// Returns the output of `binary` if something is corrupt or could not be checked.
 pub fn check_integrity(binary: &Path, dir: &Path, options: &[String]) -> Result<(), String> {
     let mut command = Command::new(binary);
     command.args(["ctl", "check", "-D"]).arg(dir).args(options);
@@ -20,7 +20,7 @@ pub fn check_integrity(binary: &Path, dir: &Path, options: &[String]) -> Result<
     Err(format!("ctl check:\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat())))
 }
 
-/// Fails the test unless all databases of the cluster that runs in `dir` are sound.
+/// Fails the test unless all databases of the cluster running in `dir` pass the integrity check.
 #[track_caller]
 pub fn assert_integrity(dir: &Path) {
     if let Err(report) = check_integrity(&redoubt_binary(), dir, &[]) {
@@ -29,7 +29,7 @@ pub fn assert_integrity(dir: &Path) {
 }
 
 impl Server {
-    /// [`assert_integrity`] of its directory.
+    /// Calls [`assert_integrity`] on the server's directory.
     #[track_caller]
     pub fn assert_integrity(&self) {
         assert_integrity(&self.dir);

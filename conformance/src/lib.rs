@@ -1,6 +1,5 @@
-//! The judges: tests that look at the project from outside, through the real binary and PostgreSQL's
-//! real clients (see `tests/`). This library starts, kills and questions servers for them, and holds
-//! the harness of PostgreSQL's own suites (`README.md`).
+//! Support library for the black-box tests in `tests/`, which use the real binary and PostgreSQL's real clients. It
+//! starts, kills and queries servers, and contains the harness for PostgreSQL's own suites (`README.md`).
 
 mod chart;
 mod compare;

@@ -1,24 +1,24 @@
-//! The members of a cluster of processes: what they say, their ends, and starting one by itself.
+//! Helpers for the member processes of a cluster: reading their status, killing them, and starting one individually.
 
 use crate::redoubt_binary;
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// A member's process id.
+/// Returns a member's process ID.
 ///
 /// # Panics
-/// When it does not run.
+/// If the member is not running.
 pub fn pid(dir: &Path, member: &str) -> String {
     let path = dir.join(member).join("pid");
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     text.split_whitespace().next().expect("a process id").to_string()
 }
 
-/// Sends a member a signal.
+/// Sends a signal to a member.
 ///
 /// # Panics
-/// When it does not run.
+/// If the member is not running.
 pub fn signal(dir: &Path, member: &str, signal: &str) {
     let pid = pid(dir, member);
     let sent = Command::new("kill").args([signal, &pid]).status().expect("kill runs");
@@ -28,7 +28,8 @@ pub fn signal(dir: &Path, member: &str, signal: &str) {
     }
 }
 
-/// SIGSTOP goes to one thread. The others run on, and may answer requests, until that one gets a processor.
+/// Waits until a process has stopped. SIGSTOP is delivered to one thread, and the others keep running and serving
+/// requests until that thread is scheduled.
 pub fn wait_until_stopped(pid: &str) {
     let runs = |stat: String| ![") T ", ") t ", ") Z "].iter().any(|state| stat.contains(state));
     while std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(runs) {
@@ -36,10 +37,10 @@ pub fn wait_until_stopped(pid: &str) {
     }
 }
 
-/// Kills a member, and waits until it is gone: it may be started again then.
+/// Kills a member and waits until it has exited, so that it can be started again.
 ///
 /// # Panics
-/// When it does not run.
+/// If the member is not running.
 pub fn kill_9(dir: &Path, member: &str) {
     let pid = pid(dir, member).parse().expect("a process id");
     signal(dir, member, "-9");
@@ -48,38 +49,38 @@ pub fn kill_9(dir: &Path, member: &str) {
     }
 }
 
-/// Whether a process still has its ports, files and locks.
+/// Whether a process still holds its ports, files and locks.
 pub fn is_running(pid: u32) -> bool {
-    // Somebody else's child may stay as a zombie ("PID (name) Z ..."), which holds nothing any more once its other
-    // threads have ended, too: the first may be the first to go, and locks go with the last.
+    // Another process's child may remain as a zombie ("PID (name) Z ..."). A zombie holds no resources once its other
+    // threads have ended too: the main thread may end first, but locks are released only when the last one does.
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
         !stat.contains(") Z ")
             || std::fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|tasks| tasks.count() > 1)
     })
 }
 
-/// A member that a test has started again by itself. It ends with the value.
+/// A member that a test has restarted individually. The process is killed on drop.
 pub struct Member(Child);
 
 impl Member {
-    /// `redoubt start --processes` with further arguments: `--node 3`, say.
+    /// Runs `redoubt start --processes` with extra arguments, such as `--node 3`.
     ///
     /// # Panics
-    /// When the binary does not start.
+    /// If the binary does not start.
     pub fn start(dir: &Path, arguments: &[&str]) -> Member {
         Self::run(dir, &[&["start", "--processes"], arguments].concat())
     }
 
-    /// Runs any command of `redoubt` in a directory.
+    /// Runs any `redoubt` command on a data directory.
     pub fn run(dir: &Path, words: &[&str]) -> Member {
         Self::run_binary(&redoubt_binary(), dir, words)
     }
 
-    /// The same with another binary.
+    /// Like `run`, but with a different binary.
     pub fn run_binary(binary: &Path, dir: &Path, words: &[&str]) -> Member {
         let mut command = Command::new(binary);
         command.args(words).arg("-D").arg(dir);
-        // What it says is shown with the test's own output.
+        // Standard error is inherited, so the member's log appears in the test's output.
         command.stdin(Stdio::piped()).stdout(Stdio::null());
         Member(command.spawn().expect("the binary starts"))
     }
@@ -92,10 +93,10 @@ impl Drop for Member {
     }
 }
 
-/// What `ctl status --json` says.
+/// Returns the output of `ctl status --json`.
 ///
 /// # Panics
-/// When it fails.
+/// If the command fails.
 pub fn status(dir: &Path) -> Value {
     let output = Command::new(redoubt_binary())
         .args(["ctl", "status", "--json", "-D"])
@@ -106,24 +107,24 @@ pub fn status(dir: &Path) -> Value {
     serde_json::from_slice(&output.stdout).expect("ctl status --json prints JSON")
 }
 
-/// The writer in a status, on whichever machine it runs.
+/// Returns the writer's part of a status, whether it runs on this machine or another.
 pub fn writer(status: &Value) -> &Value {
     status.get("remote_writer").unwrap_or(&status["writer"])
 }
 
-/// The protection groups in a status.
+/// Returns the protection groups in a status.
 pub fn groups(status: &Value) -> &[Value] {
     writer(status)["groups"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// The numbers of the segments that the writer has on a node.
+/// Returns the numbers of the segments that the writer uses on a node.
 pub fn segment_numbers(status: &Value, node: u64) -> Vec<u64> {
     let all = groups(status).iter().filter_map(|group| group["segments"].as_array()).flatten();
     all.filter(|segment| segment["node"] == node).filter_map(|segment| segment["segment"].as_u64()).collect()
 }
 
-/// Whether every segment of a node is one that the writer sends records to and that holds what its group had a moment
-/// ago, and says of itself that it counts.
+/// Whether every segment of a node has caught up: the writer sends records to it, it has all of its group's recent
+/// records, and it reports that it has joined the quorum.
 pub fn is_complete(status: &Value, node: u64) -> bool {
     let said = status["nodes"].as_array().into_iter().flatten().filter(|said| said["node"] == node);
     let said: Vec<&Value> = said.filter_map(|said| said["segments"].as_array()).flatten().collect();

@@ -1,15 +1,15 @@
-//! Framing of PostgreSQL's protocol (documentation, "Message Formats").
+//! Message framing of PostgreSQL's wire protocol (see "Message Formats" in its documentation).
 
 /// A message with its type byte.
 pub struct Message<'a> {
     /// The type byte.
     pub kind: u8,
-    /// What follows the length.
+    /// The bytes after the length field.
     pub body: &'a [u8],
 }
 
-/// Splits the complete messages off the front of `buffer`: calls `each` for every one and returns
-/// how many bytes they take. `Err` if a length is impossible.
+/// Calls `each` for every complete message at the front of `buffer`, and returns their total length in bytes. Fails if
+/// a length field is invalid.
 pub fn complete(buffer: &[u8], mut each: impl FnMut(Message<'_>)) -> Result<usize, String> {
     let mut at = 0;
     while let Some(header) = buffer.get(at..at + 5) {
@@ -24,13 +24,13 @@ pub fn complete(buffer: &[u8], mut each: impl FnMut(Message<'_>)) -> Result<usiz
     Ok(at)
 }
 
-/// The length of the startup packet at the front of `buffer`, once it is there.
+/// Returns the length of the startup packet at the front of `buffer`, once all of it has arrived.
 pub fn startup_length(buffer: &[u8]) -> Option<usize> {
     let length = u32::from_be_bytes(buffer.get(..4)?.try_into().ok()?) as usize;
     (buffer.len() >= length).then_some(length)
 }
 
-/// Field codes and values of an ErrorResponse or NoticeResponse.
+/// Returns the field codes and values of an ErrorResponse or NoticeResponse.
 pub fn error_fields(body: &[u8]) -> Vec<(u8, String)> {
     body.split(|&byte| byte == 0)
         .filter_map(|field| {

@@ -1,17 +1,17 @@
-//! What a server says of itself at `/metrics`.
+//! Reads a server's `/metrics` endpoint.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// How long it may take to answer.
+/// The timeout for the HTTP response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The numbers that the server whose `redoubt.metrics_address` has this port gives for these names, which include
-/// their labels, if they have any.
+/// Returns the values of the named metrics from the server whose `redoubt.metrics_address` has this port. A name
+/// includes its labels, if it has any.
 ///
 /// # Errors
-/// When it does not answer, or one of the names is not there.
+/// Fails if the server does not respond or a metric is missing.
 pub fn metrics<const N: usize>(port: u16, names: [&str; N]) -> Result<[f64; N], String> {
     let text = ask(port).map_err(|error| format!("metrics: {error}"))?;
     let mut numbers = [0.0; N];

@@ -1,5 +1,5 @@
-//! Clients that write rows and note which of them were acknowledged: the witnesses of every test that kills a
-//! server.
+//! Clients that write rows and record which ones were acknowledged. Tests that kill a server use them to check that no
+//! commit is lost.
 
 use crate::Server;
 use std::collections::BTreeMap;
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
-/// The table that the clients write to.
+/// Creates the table that the clients write to.
 pub const NOTED_TABLE: &str = "CREATE TABLE kept (client int, number int, half text)";
 
-/// A row that was acknowledged: client and number.
+/// An acknowledged transaction, identified by its client and its sequence number.
 pub type Noted = (u64, u64);
 
-/// Clients under way.
+/// A group of running clients that record their acknowledged writes.
 pub struct NotingClients {
     clients: Vec<(Child, JoinHandle<Vec<u64>>)>,
     acknowledged: Arc<AtomicU64>,
@@ -23,8 +23,8 @@ pub struct NotingClients {
 }
 
 impl NotingClients {
-    /// Starts clients that insert numbered pairs of rows, each pair in a transaction, and note a number only when
-    /// the server has answered its COMMIT.
+    /// Starts clients that insert numbered pairs of rows, one pair per transaction. A client records a number only
+    /// after the server has acknowledged its COMMIT.
     pub fn start(server: &Server, clients: u64, first: u64) -> NotingClients {
         let acknowledged = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
@@ -32,15 +32,15 @@ impl NotingClients {
         NotingClients { clients: (0..clients).map(start).collect(), acknowledged, stop }
     }
 
-    /// How many transactions have been acknowledged to all clients together.
+    /// Returns the total number of transactions acknowledged to all clients.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until so many transactions have been acknowledged to all clients together.
+    /// Waits until a total of `acknowledged` transactions have been acknowledged.
     ///
     /// # Panics
-    /// When all clients have given up before.
+    /// If all clients exit before that.
     pub fn wait_for(&self, acknowledged: u64, server: &Server) {
         while self.acknowledged.load(Ordering::Relaxed) < acknowledged {
             assert!(
@@ -52,7 +52,7 @@ impl NotingClients {
         }
     }
 
-    /// Ends the clients and returns what they noted.
+    /// Stops the clients and returns their acknowledged writes.
     pub fn finish(self) -> Vec<Noted> {
         self.stop.store(true, Ordering::Relaxed);
         let mut noted = Vec::new();
@@ -95,7 +95,7 @@ fn start_client(
             if input.write_all(sql.as_bytes()).and_then(|()| input.flush()).is_err() {
                 break;
             }
-            // psql stops at the first error, so an echo means that COMMIT was answered.
+            // psql stops at the first error, so an echo means that the COMMIT was acknowledged.
             match lines.next() {
                 Some(Ok(line)) if line == number.to_string() => {
                     noted.push(number);
@@ -109,10 +109,10 @@ fn start_client(
     (child, thread)
 }
 
-/// Asserts that every noted pair is there, and that no pair is half there.
+/// Asserts that every acknowledged pair of rows exists, and that no pair is incomplete.
 ///
 /// # Panics
-/// When a row is missing.
+/// If a row is missing.
 pub fn check_noted(server: &Server, noted: &[Noted], when: &str) {
     let rows = server.psql("SELECT client, number, half FROM kept");
     let mut halves = BTreeMap::<Noted, Vec<&str>>::new();

@@ -1,16 +1,16 @@
-//! Data directories that earlier releases wrote, packed by `conformance/upgrade/make`.
+//! Data directories written by earlier releases and archived by `conformance/upgrade/make`.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The file of a recorded directory.
+/// Returns the path of an archived data directory.
 pub fn old_directory(name: &str) -> PathBuf {
     crate::project_path(format!("conformance/upgrade/{name}.tar.zst"))
 }
 
-/// Unpacks a `.tar.zst` into a directory, with further options for tar.
+/// Unpacks a `.tar.zst` into a directory, passing `options` to tar.
 pub fn unpack(packed: &Path, into: &Path, options: &[&str]) -> io::Result<()> {
     let packed = File::open(packed)?;
     fs::create_dir_all(into)?;

@@ -1,19 +1,20 @@
-//! Ports for the servers of tests that run side by side, in several processes.
+//! Allocates ports for the servers of tests that run concurrently in several processes.
 
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Below the ports that the kernel gives to clients. `make run` has its console 3,000 higher, outside the range.
+/// The first port of the range, which lies below the kernel's ephemeral ports. The console of `make run` uses a port
+/// 3,000 higher than its server, which is outside the range.
 const FIRST: u32 = 10_000;
 const COUNT: u32 = 3_000;
 
-/// A port that nobody listens on. No other test gets it while this process lives, not even while its server restarts.
+/// Returns an unused port. No other test gets it while this process lives, even while the server on it restarts.
 pub fn unused_port() -> u16 {
     unused_ports(1)
 }
 
-/// The first of `count` consecutive such ports.
+/// Reserves `count` consecutive unused ports and returns the first.
 pub fn unused_ports(count: u16) -> u16 {
     let choices = COUNT + 1 - u32::from(count);
     let start = std::process::id() % choices;
@@ -22,7 +23,7 @@ pub fn unused_ports(count: u16) -> u16 {
     ports.find(|first| reserve_all(*first).map(std::mem::forget).is_ok()).expect("free ports")
 }
 
-/// The reservation is an abstract socket, which the kernel removes when the process ends.
+/// Reserves a port by binding an abstract socket, which the kernel removes when the process ends.
 fn reserve(port: u16) -> std::io::Result<UnixDatagram> {
     let reservation =
         UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("redoubt-port-{port}"))?)?;

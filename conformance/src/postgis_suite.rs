@@ -1,4 +1,4 @@
-//! PostGIS's core suite: scripts for psql, each with the lines that it should print.
+//! Runs PostGIS's core test suite: psql scripts, each with its expected output.
 
 use crate::server::{Server, scratch_dir, unused_port};
 use crate::suite::{fetched, read};
@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::path::PathBuf;
 
-/// The first runs PostGIS's own SQL files, the second takes PostGIS itself many minutes, and the others assert a speed.
+/// The files that are skipped. The first runs PostGIS's own SQL files, the second takes many minutes even in PostGIS,
+/// and the others test speed.
 const LEFT_OUT: &[&str] =
     &["legacy", "concave_hull_hard", "computed_columns", "interrupt", "interrupt_buffer", "interrupt_relate"];
 
@@ -17,20 +18,20 @@ pub struct PostgisSuite {
     server: Server,
 }
 
-/// How one file went.
+/// The result of running one file of the suite.
 pub struct PostgisRun {
-    /// Whether it printed the expected lines in their order, and no others.
+    /// Whether the file printed exactly the expected lines, in order.
     pub passed: bool,
-    /// The expected lines.
+    /// The number of expected lines.
     pub total: usize,
-    /// Those that it did not print.
+    /// The expected lines that were not printed.
     pub missing: Vec<String>,
-    /// What it printed besides.
+    /// The printed lines that were not expected.
     pub surplus: Vec<String>,
 }
 
 impl PostgisSuite {
-    /// Fetches the suite unless it is there, and starts a server.
+    /// Downloads the suite if necessary, and starts a server.
     pub fn start() -> Result<PostgisSuite, String> {
         let (root, home) = (fetched("postgis-suite")?, scratch_dir("postgis-suite"));
         let server = Server::start_with(&home.join("data"), unused_port(), &["-c", "redoubt.strict=on"]);
@@ -38,7 +39,7 @@ impl PostgisSuite {
         Ok(PostgisSuite { root, home, server })
     }
 
-    /// Its files, by name.
+    /// Returns the sorted names of the suite's files.
     pub fn files(&self) -> Result<Vec<String>, String> {
         let entries = fs::read_dir(self.root.join("core"))
             .map_err(|error| format!("{}: {error}", self.root.display()))?;
@@ -50,7 +51,7 @@ impl PostgisSuite {
         Ok(names)
     }
 
-    /// Runs a file. It is an error if the connection breaks.
+    /// Runs one file. Fails if the connection is lost.
     pub fn file(&self, name: &str) -> Result<PostgisRun, String> {
         let (core, printed) = (self.root.join("core"), self.home.join(name));
         let run = || {
@@ -82,14 +83,15 @@ impl PostgisSuite {
 }
 
 impl PostgisRun {
-    /// The missing lines (`-`) and the surplus ones (`+`).
+    /// Formats the missing lines (`-`) and the unexpected ones (`+`).
     pub fn differences(&self) -> String {
         let missing = self.missing.iter().map(|line| format!("- {line}\n"));
         missing.chain(self.surplus.iter().map(|line| format!("+ {line}\n"))).collect()
     }
 }
 
-/// The expected files have no empty lines and no places of self-intersections, and spell some numbers in their own way.
+/// Normalizes output like the expected files, which have no empty lines, omit the coordinates of self-intersections,
+/// and format some numbers differently.
 fn lines(text: &str) -> Vec<String> {
     let plain = |line: &str| {
         let line = line.split_inclusive("Self-intersection ").next().unwrap_or(line).trim_end();

@@ -1,9 +1,9 @@
-//! Where the checkout is.
+//! Locates the source checkout.
 
 use std::path::{Path, PathBuf};
 
-/// A path in the checkout that this program runs in, or else in the one that it was built from. They differ when a
-/// build is reused.
+/// Resolves a path in the checkout in which this program runs, or else in the one from which it was built. The two
+/// differ when a build is reused.
 pub fn project_path(path: impl AsRef<Path>) -> PathBuf {
     let (current, built) =
         (std::env::current_dir().unwrap_or_default(), Path::new(env!("CARGO_MANIFEST_DIR")));

@@ -1,6 +1,6 @@
-//! A recording proxy: it stands between psql and a server, changes nothing, and notes every
-//! exchange. A statement that gets no sign of life for longer than the limit is a hang: it is noted
-//! as such and both connections are closed, so that the client ends.
+//! A recording proxy between psql and a server. It forwards everything unchanged and records every exchange. If a
+//! statement gets no response for longer than the limit, the proxy records a hang and closes both connections, so that
+//! the client exits.
 
 use crate::messages::{complete, startup_length};
 use crate::recording::{Ended, Exchange};
@@ -9,14 +9,14 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// How long the recording of one file waits for connections whose client has already ended.
+/// How long to wait, at the end of a file's recording, for the connections of exited clients to close.
 const CLOSING_LIMIT: Duration = Duration::from_secs(5);
-/// How often a silent connection is looked at.
+/// The interval at which a silent connection is checked for a hang.
 const GLANCE: Duration = Duration::from_millis(500);
 
-/// A listening proxy. It serves until the process ends.
+/// The recording proxy. It keeps listening until the process ends.
 pub struct Proxy {
-    /// Where clients connect.
+    /// The port that clients connect to.
     pub port: u16,
     shared: Arc<Shared>,
 }
@@ -36,15 +36,15 @@ struct Log {
 
 /// One connection's state, shared by its two directions.
 struct Connection {
-    /// The exchange that is under way.
+    /// The exchange in progress, if any.
     current: Option<Exchange>,
     last_activity: Instant,
-    /// The client has said goodbye, so that the end of the connection is no loss.
+    /// Whether the client has sent Terminate, so that the end of the connection is expected.
     leaving: bool,
 }
 
 impl Proxy {
-    /// Listens on a port of its own and forwards to `upstream_port`.
+    /// Starts the proxy on a free port, forwarding to `upstream_port`.
     pub fn start(upstream_port: u16, hang_limit: Duration) -> std::io::Result<Proxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let port = listener.local_addr()?.port();
@@ -69,7 +69,7 @@ impl Proxy {
         Ok(Proxy { port, shared })
     }
 
-    /// What was exchanged since the last call. Waits for connections that are still closing.
+    /// Returns the exchanges recorded since the last call. Waits for connections that are still closing.
     pub fn take(&self) -> Vec<Exchange> {
         let log = self.shared.lock();
         let (mut log, _) = self
@@ -87,8 +87,7 @@ impl Shared {
     }
 }
 
-/// Serves one client to its end. A server that cannot be reached looks to the client like one that
-/// hangs up.
+/// Serves one client until it disconnects. If the server is unreachable, the client's connection is closed.
 fn serve(shared: &Shared, client: &TcpStream) {
     let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, shared.upstream_port)) else {
         return;
@@ -101,7 +100,7 @@ fn serve(shared: &Shared, client: &TcpStream) {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             forward_requests(client, &server, &connection);
-            // Already closed is what this is to bring about.
+            // An error means that the socket is already closed, which is the goal.
             let _closed = server.shutdown(Shutdown::Write);
         });
         forward_answers(shared, &server, client, &connection);
@@ -118,7 +117,7 @@ fn locked(connection: &Mutex<Connection>) -> MutexGuard<'_, Connection> {
     connection.lock().expect("a connection's lock is not poisoned")
 }
 
-/// Client to server, until the client ends. Every message is noted before it is forwarded.
+/// Forwards messages from the client to the server until the client disconnects. Every message is recorded first.
 fn forward_requests(mut client: &TcpStream, mut server: &TcpStream, connection: &Mutex<Connection>) {
     let mut buffer = Vec::new();
     let mut chunk = vec![0; 64 * 1024];
@@ -154,7 +153,8 @@ fn forward_requests(mut client: &TcpStream, mut server: &TcpStream, connection: 
     }
 }
 
-/// Server to client, until the server ends or hangs. Every message is noted before it is forwarded.
+/// Forwards messages from the server to the client until the server disconnects or hangs. Every message is recorded
+/// first.
 fn forward_answers(
     shared: &Shared,
     mut server: &TcpStream,
@@ -182,7 +182,7 @@ fn forward_answers(
         let taken = complete(&buffer, |message| {
             let mut connection = locked(connection);
             connection.last_activity = Instant::now();
-            // Before the first request there is only the login.
+            // Messages before the first request belong to the login.
             let Some(current) = connection.current.as_mut() else { return };
             if current.note_answer(&message) {
                 let finished = connection.current.take().unwrap_or_default();

@@ -1,6 +1,6 @@
-//! Random queries over small tables: joins, subqueries of every kind, WITH, grouping sets, windows, set
-//! operations, over columns full of NULLs. What each answers does not depend on the order of rows, so two servers
-//! can be held against each other. The same seed gives the same queries.
+//! Generates random queries over small tables with many NULLs: joins, subqueries of every kind, WITH, grouping sets,
+//! windows and set operations. No result depends on the order of rows, so two servers can be compared. The same seed
+//! gives the same queries.
 
 mod conditions;
 mod documents;
@@ -18,20 +18,20 @@ use crate::dice::Dice;
 
 pub use hiding::HIDING_TABLES;
 
-/// Makes the tables that the queries read, in an empty database.
+/// SQL that creates the tables for the queries, in an empty database.
 pub const TABLES: &str = concat!(
     include_str!("random_queries/tables.sql"),
     include_str!("random_queries/documents.sql"),
     include_str!("random_queries/merged.sql")
 );
 
-/// The tables under nested queries.
+/// The tables that nested queries read.
 pub const NESTED_TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder"];
 
-/// Stands before the parentheses of a condition that tries the planner's reasoning about NULL.
+/// A marker before a parenthesized condition that tests the planner's reasoning about NULL.
 pub const NULL_TEST: &str = "/* null test */";
 
-/// What an expression is of.
+/// The data type of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Int,
@@ -46,7 +46,7 @@ enum Kind {
     Json,
 }
 
-/// Kinds that can be compared with `<`, in the frequency in which they are.
+/// The types that can be compared with `<`.
 const ORDERED: &[Kind] =
     &[Kind::Int, Kind::Numeric, Kind::Text, Kind::Date, Kind::Bigint, Kind::Float, Kind::Timestamp];
 
@@ -77,17 +77,17 @@ const COLUMNS: &[(&str, &[(&str, Kind)])] = &[
     ("t3", &[("k", Kind::Int), ("a", Kind::Int), ("c", Kind::Text), ("d", Kind::Numeric), ("j", Kind::Json)]),
 ];
 
-/// The queries of one seed, without end.
+/// An endless iterator over the random queries of one seed.
 pub struct RandomQueries {
     dice: Dice,
     names: u32,
-    /// Statements that follow the last one, the next at the end.
+    /// Statements to return before generating new ones, in reverse order.
     pending: Vec<String>,
-    /// Nested queries also have parameters and the forms of `varied`.
+    /// Whether nested queries also use parameters and the constructs of `varied`.
     is_varied: bool,
 }
 
-/// The columns that an expression may name.
+/// The columns that an expression may refer to.
 #[derive(Clone, Default)]
 struct Scope {
     own: Vec<(String, Kind)>,
@@ -101,7 +101,7 @@ impl Scope {
 }
 
 impl RandomQueries {
-    /// The queries of a seed.
+    /// Creates the generator for a seed.
     pub fn new(seed: u64) -> RandomQueries {
         RandomQueries { dice: Dice::new(seed), names: 0, pending: Vec::new(), is_varied: false }
     }
@@ -147,7 +147,7 @@ impl Iterator for RandomQueries {
             return Some(self.nested());
         }
         let kinds: Vec<Kind> = (0..=self.dice.roll(4)).map(|_| *self.dice.pick(RESULTS)).collect();
-        // PostgreSQL takes the setting for a placeholder.
+        // PostgreSQL accepts the unknown setting as a placeholder.
         let setting = *self.dice.pick(&["", "SET LOCAL redoubt.datafusion_above_cost = 0; "]);
         Some(format!("{setting}{}", self.select(&Scope::default(), 0, &kinds)))
     }

@@ -1,28 +1,28 @@
-//! A client that speaks the protocol message by message, and may break its rules.
+//! A low-level client that sends and receives individual protocol messages, and can violate the protocol.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-/// How long an answer may take before the test fails.
+/// The timeout for a response, after which the test fails.
 const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 
-/// One connection.
+/// A connection to a server, used message by message.
 pub struct RawClient {
     stream: TcpStream,
 }
 
-/// A message of the server's.
+/// A message received from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// Its type byte.
+    /// The message's type byte.
     pub kind: u8,
-    /// What follows its length.
+    /// The bytes after the length field.
     pub body: Vec<u8>,
 }
 
 impl Message {
-    /// A field of an ErrorResponse or NoticeResponse.
+    /// Returns a field of an ErrorResponse or NoticeResponse.
     pub fn field(&self, name: u8) -> Option<String> {
         let mut fields = self.body.split(|byte| *byte == 0);
         fields
@@ -30,13 +30,13 @@ impl Message {
             .map(|field| String::from_utf8_lossy(&field[1..]).into_owned())
     }
 
-    /// An ErrorResponse's SQLSTATE and message.
+    /// Returns an ErrorResponse's SQLSTATE and message.
     pub fn error(&self) -> String {
         let field = |name| self.field(name).unwrap_or_default();
         format!("{} {}", field(b'C'), field(b'M'))
     }
 
-    /// The values of a DataRow; `None` is NULL.
+    /// Returns the values of a DataRow, with `None` for NULL.
     pub fn values(&self) -> Vec<Option<&[u8]>> {
         assert_eq!(self.kind, b'D', "{self:?} is a row");
         let mut rest = &self.body[2..];
@@ -52,12 +52,12 @@ impl Message {
 }
 
 impl RawClient {
-    /// A connection that has said nothing yet.
+    /// Opens a connection without sending anything.
     pub fn connect(port: u16) -> RawClient {
         RawClient::over(TcpStream::connect(("127.0.0.1", port)).expect("the server listens"))
     }
 
-    /// The same over a socket that is connected.
+    /// Creates a client from a connected socket.
     pub fn over(stream: TcpStream) -> RawClient {
         stream.set_read_timeout(Some(ANSWER_LIMIT)).expect("a timeout");
         stream.set_write_timeout(Some(ANSWER_LIMIT)).expect("a timeout");
@@ -65,12 +65,12 @@ impl RawClient {
         RawClient { stream }
     }
 
-    /// A session of the superuser, ready for a query.
+    /// Opens a superuser session that is ready for a query.
     pub fn session(port: u16) -> RawClient {
         RawClient::session_in(port, "postgres")
     }
 
-    /// The same in another database.
+    /// Opens a superuser session in the given database.
     pub fn session_in(port: u16, database: &str) -> RawClient {
         let mut client = RawClient::connect(port);
         client.send_bytes(&startup(format!("user\0postgres\0database\0{database}\0\0").as_bytes()));
@@ -79,23 +79,24 @@ impl RawClient {
         client
     }
 
-    /// Sends bytes as they are. The server may have closed already: that is for the reader to find out.
+    /// Sends raw bytes, and returns whether that succeeded. If the server has already closed the connection, the next
+    /// read detects it.
     pub fn send_bytes(&mut self, bytes: &[u8]) -> bool {
         self.stream.write_all(bytes).is_ok()
     }
 
-    /// Sends a whole message.
+    /// Sends a complete message, and returns whether that succeeded.
     pub fn send(&mut self, kind: u8, body: &[u8]) -> bool {
         self.send_bytes(&message(kind, body))
     }
 
-    /// Says that nothing more will be said.
+    /// Shuts down the sending side of the connection.
     pub fn finish(&mut self) {
-        // The server may have been quicker.
+        // The server may have closed the connection first.
         let _closed = self.stream.shutdown(Shutdown::Write);
     }
 
-    /// The next message; `None` when the server has closed the connection.
+    /// Receives the next message, or returns `None` if the server has closed the connection.
     pub fn receive(&mut self) -> Option<Message> {
         let mut head = [0; 5];
         self.read_exact(&mut head)?;
@@ -105,14 +106,14 @@ impl RawClient {
         Some(Message { kind: head[0], body })
     }
 
-    /// One byte, such as the answer to an SSLRequest.
+    /// Receives one byte, such as the response to an SSLRequest.
     pub fn receive_byte(&mut self) -> Option<u8> {
         let mut byte = [0];
         self.read_exact(&mut byte)?;
         Some(byte[0])
     }
 
-    /// Everything up to ReadyForQuery, or to the end of the connection.
+    /// Receives all messages up to ReadyForQuery, or up to the end of the connection.
     pub fn until_ready(&mut self) -> Vec<Message> {
         let mut messages = Vec::new();
         while let Some(message) = self.receive() {
@@ -125,12 +126,12 @@ impl RawClient {
         messages
     }
 
-    /// Everything up to the end of the connection, which must come.
+    /// Receives all messages until the server closes the connection. Panics on a timeout.
     pub fn until_closed(&mut self) -> Vec<Message> {
         std::iter::from_fn(|| self.receive()).collect()
     }
 
-    /// A simple query's answer.
+    /// Sends a simple query and returns the response.
     pub fn query(&mut self, text: &str) -> Vec<Message> {
         assert!(self.send(b'Q', &[text.as_bytes(), b"\0"].concat()), "the server reads");
         self.until_ready()
@@ -147,18 +148,18 @@ impl RawClient {
     }
 }
 
-/// A message with its length.
+/// Encodes a message with its type byte and length.
 pub fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len() + 4).expect("a message fits its length");
     [&[kind][..], &length.to_be_bytes(), body].concat()
 }
 
-/// A startup packet of protocol 3.0.
+/// Encodes a startup packet of protocol 3.0.
 pub fn startup(parameters: &[u8]) -> Vec<u8> {
     packet(196_608, parameters)
 }
 
-/// A packet without a type: a startup packet or a request in its place.
+/// Encodes a packet without a type byte: a startup packet, or a request that is sent instead of one.
 pub fn packet(code: u32, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len() + 8).expect("a packet fits its length");
     [&length.to_be_bytes()[..], &code.to_be_bytes(), body].concat()

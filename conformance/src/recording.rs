@@ -1,4 +1,4 @@
-//! What passes between psql and a server, as text that can be compared, and the proxy's notes.
+//! Records the messages between psql and a server as comparable text, and saves and loads such recordings.
 
 use crate::messages::{Message, error_fields};
 use serde::{Deserialize, Serialize};
@@ -6,43 +6,42 @@ use std::fs;
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::Path;
 
-/// Between the cells of a row or the names of columns: psql prints neither.
+/// The separator between the values of a row, or between column names. It does not occur in psql's output.
 const CELL: char = '\u{1f}';
-/// A NULL among cells.
+/// The marker for a NULL value in a row.
 const NULL: &str = "\u{0}";
 
 /// How an exchange ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ended {
-    /// With ReadyForQuery.
+    /// The server sent ReadyForQuery.
     #[default]
     Answered,
     /// The server closed the connection without a FATAL error.
     Lost,
-    /// The server closed the connection and said why.
+    /// The server closed the connection after a FATAL error.
     Closed,
-    /// The server said nothing for longer than the limit.
+    /// The server sent nothing for longer than the hang limit.
     Hung,
 }
 
-/// One request of a client up to the server's ReadyForQuery.
+/// One client request and the server's response, up to ReadyForQuery.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exchange {
-    /// What the client sent: SQL, or the names and contents of other messages.
+    /// The client's request: SQL text, or the names and contents of other messages.
     pub statement: String,
-    /// The server's messages in order, one line of notes each, with everything that psql prints of
-    /// them.
+    /// The server's messages in order, one line each, with all the content that psql prints.
     pub answer: Vec<String>,
     /// The transaction state of ReadyForQuery: `I`, `T` or `E`.
     pub state: Option<char>,
     /// SQLSTATE and primary message of each error.
     pub errors: Vec<(String, String)>,
-    /// How it ended.
+    /// How the exchange ended.
     pub ended: Ended,
 }
 
 impl Exchange {
-    /// Notes a client message. COPY data counts by length: it is the client's own text.
+    /// Records a client message. COPY data is skipped, because it comes from the client itself.
     pub fn note_request(&mut self, message: &Message<'_>) {
         let body = || String::from_utf8_lossy(message.body).replace('\0', " ").trim().to_string();
         let line = match message.kind {
@@ -58,7 +57,7 @@ impl Exchange {
         self.statement.push_str(&line);
     }
 
-    /// Notes a server message; true at ReadyForQuery.
+    /// Records a server message. Returns true if it is ReadyForQuery.
     pub fn note_answer(&mut self, message: &Message<'_>) -> bool {
         let body = message.body;
         let text = || String::from_utf8_lossy(body).trim_end_matches('\0').to_string();
@@ -78,7 +77,7 @@ impl Exchange {
                 self.forget_unprinted();
                 format!("error {}", printed_fields(body, true))
             }
-            // The process id is never the same, so channel and payload are what can be compared.
+            // The process ID differs between runs, so only the channel and payload are compared.
             b'A' => format!("notification {}", printable(body.get(4..).unwrap_or_default())),
             b'd' => format!("copied {}", String::from_utf8_lossy(body)),
             b'G' | b'H' | b'W' => format!("copy starts {}", message.kind as char),
@@ -91,8 +90,7 @@ impl Exchange {
         false
     }
 
-    /// Of a result that ends in an error psql prints nothing but the error: columns and rows that came
-    /// before it go.
+    /// Removes the columns and rows of a result that ends in an error, because psql prints only the error.
     fn forget_unprinted(&mut self) {
         let in_result = |line: &String| line.starts_with("columns ") || line.starts_with("row ");
         let is_other = |line: &String| !in_result(line) && !line.starts_with("notice ");
@@ -106,7 +104,7 @@ impl Exchange {
         self.answer.iter().any(|line| line.starts_with("error FATAL") || line.starts_with("error PANIC"))
     }
 
-    /// Replaces directories of this run by the names that every run gives them.
+    /// Replaces this run's directory paths with placeholders that are the same in every run.
     pub fn rename_paths(&mut self, names: &[(String, &'static str)]) {
         for (path, name) in names {
             for text in std::iter::once(&mut self.statement).chain(self.answer.iter_mut()) {
@@ -117,7 +115,7 @@ impl Exchange {
         }
     }
 
-    /// The answer as a person reads it.
+    /// Formats the response for a report.
     pub fn printed(&self) -> String {
         let mut out = String::new();
         for line in &self.answer {
@@ -132,7 +130,7 @@ impl Exchange {
     }
 }
 
-/// Bytes as text, with what is not printable escaped.
+/// Converts bytes to text, escaping unprintable characters.
 fn printable(body: &[u8]) -> String {
     body.escape_ascii().to_string()
 }
@@ -151,8 +149,8 @@ fn take_i32(body: &mut &[u8]) -> Option<i32> {
     Some(i32::from_be_bytes(take(body, 4)?.try_into().ok()?))
 }
 
-/// Names of the columns with the side psql aligns them to (fe-print.c and print.c's
-/// `column_type_alignment`: numbers to the right).
+/// Formats the column names, each with psql's alignment for it. Numbers are right-aligned (fe-print.c, and
+/// `column_type_alignment` in print.c).
 fn columns(mut body: &[u8]) -> Option<String> {
     let count = take_u16(&mut body)?;
     let mut out = String::new();
@@ -191,7 +189,8 @@ fn cells(mut body: &[u8]) -> Option<String> {
     Some(out)
 }
 
-/// Severity, message, detail, hint and position; context with errors alone, as psql's default has it.
+/// Formats the fields that psql prints by default: severity, message, detail, hint and position, and the context for
+/// errors only.
 fn printed_fields(body: &[u8], is_error: bool) -> String {
     let fields = error_fields(body);
     let wanted: &[u8] = if is_error { b"SMDHPpqW" } else { b"SMDHPpq" };
@@ -211,7 +210,7 @@ fn printed_fields(body: &[u8], is_error: bool) -> String {
     out
 }
 
-/// Writes one exchange per line.
+/// Writes the exchanges to a file, one per line.
 pub fn save(path: &Path, exchanges: &[Exchange]) -> Result<(), String> {
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     let mut file = BufWriter::new(fs::File::create(path).map_err(explain)?);
@@ -222,7 +221,7 @@ pub fn save(path: &Path, exchanges: &[Exchange]) -> Result<(), String> {
     file.flush().map_err(explain)
 }
 
-/// Reads what [`save`] wrote.
+/// Reads a file written by [`save`].
 pub fn load(path: &Path) -> Result<Vec<Exchange>, String> {
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());
     let file = BufReader::new(fs::File::open(path).map_err(explain)?);

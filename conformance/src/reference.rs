@@ -1,5 +1,5 @@
-//! PostgreSQL's own run of the suite: it proves the harness, and is what our answers are held against.
-//! It takes some minutes, so its recordings are kept beside the suite.
+//! The reference run of the suite on PostgreSQL. It validates the harness, and Redoubt's responses are compared with
+//! it. It takes some minutes, so its recordings are cached next to the suite.
 
 use crate::compare::{Expected, pair};
 use crate::recording::{Exchange, load, save};
@@ -11,22 +11,22 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Goes up whenever recordings get another form or the runs another set-up.
+/// The version of the cached recordings. Increment it whenever their format or the set-up of the runs changes.
 const FORMAT: u32 = 2;
-/// How often a spec may be run until PostgreSQL passes it. Testers decide by patience whether a session waits, so that on a
-/// busy machine one fails now and then; a harness that is wrong fails them always.
+/// The maximum number of attempts for PostgreSQL to pass a spec. The isolation tester detects waiting sessions by
+/// timing, so a spec occasionally fails on a busy machine; with a broken harness it always fails.
 const TRIES: usize = 4;
-/// What pg_resetwal gives the second cluster: other OIDs and transaction ids than the first has.
+/// The pg_resetwal options for the second cluster, which give it different OIDs and transaction IDs than the first.
 const OTHER_NUMBERS: &[&str] = &["-o", "400000", "-x", "20000"];
 
-/// The kept recordings.
+/// The cached recordings of PostgreSQL's runs.
 pub struct Reference {
     directory: PathBuf,
 }
 
 impl Reference {
-    /// Makes the recordings unless they are kept. Fails if PostgreSQL does not pass its own suite
-    /// here, because then the harness is wrong. `progress` hears what is being run.
+    /// Opens the cached recordings, creating them first if necessary. Fails if PostgreSQL does not pass its own suite,
+    /// because then the harness is broken. `progress` is called with the name of each running test.
     pub fn ready(suite: &Suite, mut progress: impl FnMut(&str)) -> Result<Reference, String> {
         let directory = suite.kept().join(format!("reference-{}-{FORMAT}", suite.version));
         let reference = Reference { directory };
@@ -42,7 +42,8 @@ impl Reference {
         Ok(reference)
     }
 
-    /// One run of everything, unless an interrupted run has left it whole; returns the line that says so.
+    /// Records one full run, unless an earlier, interrupted invocation already completed it. Returns the run's summary
+    /// line.
     fn record(
         &self,
         suite: &Suite,
@@ -97,7 +98,7 @@ impl Reference {
         Ok(text)
     }
 
-    /// What PostgreSQL did in one file.
+    /// Returns PostgreSQL's recorded statements and responses for one file.
     pub fn file(&self, name: &str) -> Result<Vec<Expected>, String> {
         let read = |which: &str| -> Result<Vec<Exchange>, String> {
             load(&self.directory.join(which).join(format!("{name}.jsonl")))
@@ -105,24 +106,24 @@ impl Reference {
         Ok(pair(read("first")?, &read("second")?))
     }
 
-    /// What the two runs proved.
+    /// Returns the summary lines of the two runs.
     pub fn proof(&self) -> String {
         fs::read_to_string(self.directory.join("complete")).unwrap_or_default()
     }
 }
 
-/// A [`readable_copy`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
+/// Returns a [`readable_copy`] of PostgreSQL 15 that also has Debian's `wal2json` and `pgaudit`.
 pub fn copy_with_modules(home: &Path) -> Result<Suite, String> {
     let (modules, copy) = (crate::suite::fetched("modules")?, readable_copy(&Suite::of(15)?, home)?);
     run(Command::new("cp").arg("-R").arg(modules.join("usr")).arg(&copy.root)).map(|()| copy)
 }
 
-/// A [`readable_copy`] of PostgreSQL 15's programs with Debian's PostGIS.
+/// Returns a [`readable_copy`] of PostgreSQL 15's programs with Debian's PostGIS.
 pub fn copy_with_postgis(home: &Path) -> Result<Suite, String> {
     readable_copy(&Suite::of(15)?.at(crate::suite::fetched("postgis")?), home)
 }
 
-/// A new PostgreSQL 15 in which `CREATE EXTENSION postgis` works.
+/// Starts a new PostgreSQL 15 server in which `CREATE EXTENSION postgis` works.
 pub fn start_postgis() -> Result<Target, String> {
     let home = scratch_dir("postgis");
     let mut target = Target::postgres(&copy_with_postgis(&home)?, &[], home.join("server"), unused_port());
@@ -130,7 +131,8 @@ pub fn start_postgis() -> Result<Target, String> {
     target.start_fresh().map(|()| target)
 }
 
-/// The suite where PostgreSQL can read it, which may run as another user than we do, one that cannot see our home.
+/// Copies the suite to a directory that PostgreSQL can read. It may run as another user, who cannot access the current
+/// user's home directory.
 pub fn readable_copy(suite: &Suite, home: &Path) -> Result<Suite, String> {
     run(Command::new("chmod").arg("755").arg(home))?;
     run(Command::new("cp").arg("-R").arg(&suite.root).arg(home.join("suite")))?;

@@ -1,5 +1,5 @@
-//! Runs the suite's files and specs, alone or in groups, each by the suite's own
-//! pg_regress through a recording proxy.
+//! Runs the suite's files and specs, individually or in groups, with the suite's own pg_regress and through a recording
+//! proxy.
 
 use crate::proxy::Proxy;
 use crate::recording::{Ended, Exchange};
@@ -12,52 +12,52 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// A statement without an answer for this long hangs.
+/// A statement without a response for this long is considered hung.
 const HANG_LIMIT: Duration = Duration::from_secs(60);
-/// A whole file may not take longer than this.
+/// The time limit for a whole file.
 const FILE_LIMIT: Duration = Duration::from_secs(600);
 
-/// One file's run.
+/// The result of running one test file.
 pub struct FileRun {
-    /// Its name in the schedule.
+    /// The file's name in the schedule.
     pub name: String,
-    /// Whether pg_regress found one of the expected outputs.
+    /// Whether the output matched one of pg_regress's expected files.
     pub passed: bool,
-    /// What was said, in order.
+    /// The recorded requests and responses, in order.
     pub exchanges: Vec<Exchange>,
-    /// How long it took.
+    /// The elapsed time.
     pub took: Duration,
-    /// The server process died.
+    /// Whether the server process died.
     pub crashed: bool,
-    /// A statement, or the whole file, took too long.
+    /// Whether a statement, or the whole file, exceeded its time limit.
     pub hung: bool,
-    /// The last lines of the log of a server that died.
+    /// The last lines of the server's log, if it died.
     pub log: String,
 }
 
-/// One spec's run.
+/// The result of running one isolation spec.
 pub type SpecRun = FileRun;
 
-/// Everything that one server's run needs.
+/// A run of the suite against one server.
 pub struct Run {
     suite: Suite,
-    /// The server.
+    /// The server under test.
     pub target: Target,
-    /// Where the proxies connect.
+    /// The port that the recording proxies connect to.
     upstream_port: u16,
-    /// At least one.
+    /// One lane for each file that can run concurrently. There is always at least one.
     lanes: Vec<Lane>,
     is_direct: bool,
     database: String,
-    /// What the run's first database was to be called, and how many came after it.
+    /// The requested name of the run's first database, and (below) the number of databases created after it.
     first_database: String,
     databases: usize,
     differences: String,
-    /// Set-up statements that the server refused.
+    /// The set-up statements that the server rejected.
     pub refused: Vec<String>,
 }
 
-/// What each of the files that run at once has to itself.
+/// The proxy and output directory of one of the files that run concurrently.
 struct Lane {
     proxy: Proxy,
     /// pg_regress's output directory.
@@ -72,7 +72,7 @@ impl Lane {
         Ok(Lane { proxy, output })
     }
 
-    /// pg_regress begins this file anew each time.
+    /// Returns the path of `regression.diffs`, which pg_regress overwrites on each run.
     fn diffs(&self) -> PathBuf {
         self.output.join("regression.diffs")
     }
@@ -89,8 +89,8 @@ impl Run {
         Run::start_behind(suite, target, output, first_database, Ok)
     }
 
-    /// As [`Run::start`], with something between the recording proxy and the server: `between` is told the server's
-    /// port and says where to connect in its place.
+    /// Like [`SuiteRun::start`], but with another proxy between the recording proxy and the server. `between` receives
+    /// the server's port and returns the port to connect to instead.
     pub fn start_behind(
         suite: &Suite,
         mut target: Target,
@@ -121,13 +121,13 @@ impl Run {
         self.one(self.pg_regress(), name)
     }
 
-    /// Runs files of the regression suite at once, as pg_regress runs a line of its schedule.
+    /// Runs several files of the regression suite concurrently, as pg_regress runs a line of its schedule.
     pub fn group(&mut self, names: &[String]) -> Result<Vec<FileRun>, String> {
         self.at_once(names.iter().map(|name| (self.pg_regress(), name.as_str())).collect())
     }
 
     fn pg_regress(&self) -> Command {
-        // PostgreSQL's server, which may be another user, overwrites files that psql has made.
+        // Clear the umask: PostgreSQL's server may run as another user, and overwrites files that psql has created.
         let mut command = Command::new("sh");
         self.suite.clean_environment(&mut command);
         command.args(["-c", r#"umask 0; exec "$0" "$@""#]).arg(self.suite.bin().join("pg_regress"));
@@ -135,14 +135,15 @@ impl Run {
         command
     }
 
-    /// Runs one file of an extension's suite, which reads its data from where it lies.
+    /// Runs one file of an extension's suite from that suite's directory, where its data files are.
     pub fn file_in(&mut self, directory: &Path, name: &str) -> Result<FileRun, String> {
         let mut command = self.suite.program("pg_regress");
         command.arg(format!("--inputdir={}", shown(directory))).current_dir(directory);
         self.one(command, name)
     }
 
-    /// Without the proxy, in which one connection's answer can overtake another's notice. Only the output is judged.
+    /// Bypasses the proxy, in which one connection's response can overtake another's notice. Only pg_regress's output
+    /// is compared then.
     pub fn direct(mut self) -> Run {
         self.is_direct = true;
         self
@@ -157,7 +158,7 @@ impl Run {
     pub fn spec_in(&mut self, directory: &Path, name: &str) -> Result<SpecRun, String> {
         let mut command = self.suite.program("pg_isolation_regress");
         command.arg(format!("--inputdir={}", shown(directory)));
-        // Seconds after which the tester calls a step stuck: beyond our own limit.
+        // The tester's timeout for a step, in seconds, is set above this harness's own hang limit.
         command.env("PGISOLATIONTIMEOUT", (HANG_LIMIT.as_secs() + 10).to_string());
         let run = self.one(command, name)?;
         if !run.passed {
@@ -166,7 +167,8 @@ impl Run {
         Ok(run)
     }
 
-    /// A spec that fails while it is set up is not torn down: what it has left is none of the next one's business.
+    /// Switches to a new database. A spec that fails during its set-up is not torn down, and its leftovers must not
+    /// affect the next one.
     fn leave_database(&mut self) -> Result<(), String> {
         if !self.target.is_alive() {
             self.revive()?;
@@ -209,7 +211,7 @@ impl Run {
         let diffs = self.lanes[0].diffs();
         fs::write(&diffs, &self.differences).map_err(|error| format!("{}: {error}", diffs.display()))?;
         if runs.iter().any(|run| run.hung) {
-            // What hangs may hold locks that the next file needs.
+            // A hung statement may hold locks that the next file needs.
             self.target.kill();
         }
         Ok(runs)
@@ -241,7 +243,7 @@ impl Run {
         })
     }
 
-    /// Runs a script of psql's, to its end or until the connection is lost.
+    /// Runs a psql script until it ends or the connection is lost.
     pub fn script(&mut self, path: &Path) -> Result<Vec<Exchange>, String> {
         if !self.target.is_alive() {
             self.revive()?;
@@ -255,17 +257,17 @@ impl Run {
         Ok(self.lanes[0].proxy.take())
     }
 
-    /// Runs statements in the run's database, unrecorded.
+    /// Runs statements in the run's database without recording them.
     pub fn sql(&self, sql: &str) -> Result<String, String> {
         self.target.sql(&self.database, sql)
     }
 
-    /// The server's port and database, for clients that are not recorded.
+    /// Returns the server's port and the database name, for clients that bypass the recording.
     pub fn address(&self) -> (u16, &str) {
         (self.target.port, &self.database)
     }
 
-    /// Waits for pg_regress; `None` if it took too long and was killed with its psql.
+    /// Runs pg_regress and returns whether it succeeded, or `None` if it timed out and was killed along with its psql.
     fn finish(&self, mut command: Command) -> Result<Option<bool>, String> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         if command.get_current_dir().is_none() {
@@ -275,7 +277,7 @@ impl Run {
         let group = format!("-{}", child.id());
         let (send, receive) = mpsc::channel();
         let waiter = std::thread::spawn(move || {
-            // The receiver may have given up on us, which needs no answer.
+            // The receiver may have timed out, so a failed send is ignored.
             let _heard = send.send(child.wait());
         });
         let ended = receive.recv_timeout(FILE_LIMIT);
@@ -290,7 +292,7 @@ impl Run {
         }
     }
 
-    /// Starts a dead server again on its data, or on fresh data if it cannot.
+    /// Restarts a dead server on its data directory, or on a fresh one if that fails.
     fn revive(&mut self) -> Result<(), String> {
         if let Err(error) = self.target.start() {
             eprintln!("the server does not start again on its data:\n{error}");
@@ -300,7 +302,7 @@ impl Run {
         Ok(())
     }
 
-    /// What directories of this run are called in recordings.
+    /// Returns this run's directories with the placeholders that replace them in recordings.
     fn path_names(&self, lane: &Lane) -> Vec<(String, &'static str)> {
         vec![
             (shown(&lane.output), "@outputdir@"),
@@ -312,7 +314,7 @@ impl Run {
         ]
     }
 
-    /// The differences pg_regress found since the run began.
+    /// Returns the differences that pg_regress has found since the run began.
     pub fn differences(&self) -> String {
         self.differences.clone()
     }

@@ -1,4 +1,4 @@
-//! SeaweedFS on the loopback interface, behind a link that can fail.
+//! A SeaweedFS S3 server on the loopback interface, behind a proxy that can inject faults.
 
 use crate::{project_path, say_skipped, scratch_dir};
 use std::fs::{self, File};
@@ -10,74 +10,75 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The only key that the store accepts.
+/// The only access key ID that the store accepts.
 pub const KEY_ID: &str = "redoubt-test";
-/// Its secret.
+/// The secret access key for [`KEY_ID`].
 pub const SECRET: &str = "not-a-secret";
 
-/// The test's own keys, in the place of whatever its user has.
+/// Sets the test's S3 credentials on a command, overriding any that the user has.
 pub fn give_keys(command: &mut Command) -> &mut Command {
     command.env("AWS_ACCESS_KEY_ID", KEY_ID).env("AWS_SECRET_ACCESS_KEY", SECRET);
     command.env_remove("AWS_SESSION_TOKEN").env("NO_PROXY", "127.0.0.1")
 }
 
-/// What becomes of requests.
+/// How the proxy in front of the store treats requests.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Link {
-    /// They go through.
+    /// Requests are forwarded unchanged.
     Sound,
-    /// Each takes 50 ms longer.
+    /// Every request is delayed by 50 ms.
     Far,
-    /// Each upload of log takes a second longer.
+    /// Every upload of a log object is delayed by one second.
     Slow,
-    /// Requests whose first line has this text take so many seconds longer.
+    /// Requests whose request line contains this text are delayed by this many seconds.
     Delaying(&'static str, u64),
-    /// Their connections are closed.
+    /// Connections are closed without a response.
     Away,
-    /// They are never answered.
+    /// Requests never get a response.
     Silent,
-    /// Uploads get this status.
+    /// Uploads fail with this HTTP status.
     Refusing(&'static str),
-    /// Uploads lose their last bytes.
+    /// Uploads are cut off partway through their body.
     Tearing,
-    /// Uploads arrive, and their answers do not.
+    /// Uploads reach the store, but their responses are dropped.
     Unanswered,
-    /// Requests whose first line has this text get this status.
+    /// Requests whose request line contains this text fail with this HTTP status.
     RefusingSome(&'static str, &'static str),
-    /// Uploads need a checksum, as with Object Lock.
+    /// Uploads without a checksum fail, as with Object Lock.
     Locking,
-    /// Uploads with a checksum get this status.
+    /// Uploads with a checksum fail with this HTTP status.
     RefusingChecksums(&'static str),
-    /// The upload of a base backup's first part takes 32 s, and is lost if the client gives up.
+    /// The upload of a base backup's first part takes 32 s, and is lost if the client disconnects.
     Crawling,
-    /// A download of images stands still after its first bytes, until the client gives up. One of a range goes through.
+    /// A download of page images stalls after its first bytes, until the client disconnects. Range requests are not
+    /// affected.
     Stalling,
-    /// So many more requests get this status.
+    /// This many further requests fail with this HTTP status.
     Failing(u32, &'static str),
-    /// Each answer breaks off after 4 kB.
+    /// Every response is cut off after 4 kB.
     Breaking,
-    /// Conditional writes are not implemented.
+    /// Conditional writes fail with 501 Not Implemented.
     Unconditional,
-    /// The next upload of the owner's object waits, and the link is `Holding` until it is set again.
+    /// The next upload of the owner object is blocked. The mode is then `Blocked` until the test changes it.
     AboutToHold,
-    /// A request waits.
+    /// A request is blocked until the mode changes.
     Holding,
-    /// As `AboutToHold`, for the next download of images.
+    /// Like `BlockOwnerUpload`, for the next download of page images.
     AboutToHoldImages,
-    /// They go through, and are counted.
+    /// Requests are forwarded and counted.
     Counting(Traffic),
 }
 
-/// What has passed a link.
+/// The traffic that has passed through a proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Traffic {
-    /// Of any method.
+    /// The number of requests of any method.
     pub requests: u64,
-    /// Of uploads and answers.
+    /// The total bytes of uploads and responses.
     pub bytes: u64,
 }
 
-/// A server with the bucket `backups`. It is killed when dropped.
+/// A SeaweedFS server with the bucket `backups`. The process is killed on drop.
 pub struct Store {
     server: Child,
     s3_port: u16,
@@ -86,7 +87,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Nothing, and the test is skipped, if SeaweedFS cannot be installed.
+    /// Starts the server. Returns `None` and reports the test as skipped if SeaweedFS cannot be installed.
     pub fn start() -> Option<Self> {
         let tool = project_path("tools/fetch-seaweedfs");
         let fetched = Command::new(tool).output().expect("bash runs");
@@ -120,7 +121,8 @@ impl Store {
             "-s3.localSocket=s3.sock",
             "-filer.localSocket=filer.sock",
         ]);
-        // Below those that the kernel gives to clients, for it binds some of them only after seconds.
+        // Use ports below the kernel's ephemeral range, because SeaweedFS binds some of them only after several
+        // seconds.
         let mut free = (30_000 + std::process::id() as u16 % 250 * 8..)
             .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
         let [_, _, filer_port, s3_port] = ["master", "volume", "filer", "s3"].map(|part| {
@@ -137,18 +139,18 @@ impl Store {
         Some(store)
     }
 
-    /// The URL of a prefix, by way of a link of its own.
+    /// Returns the S3 URL of a prefix, served through a new proxy, and a function that sets the proxy's mode.
     pub fn location(&self, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
         self.location_at(TcpListener::bind("127.0.0.1:0").expect("a port"), prefix)
     }
 
-    /// The same for a link that begins at this socket.
+    /// Like `location`, with the proxy listening on this socket.
     pub fn location_at(&self, listener: TcpListener, prefix: &str) -> (PathBuf, impl Fn(Link) + use<>) {
         let (url, link) = self.watched_location(listener, prefix);
         (url, move |now| *link.lock().expect("no panic") = now)
     }
 
-    /// The same with a link whose state can also be read.
+    /// Like `location_at`, but returns the shared mode, so that the test can also read it.
     pub fn watched_location(&self, listener: TcpListener, prefix: &str) -> (PathBuf, Arc<Mutex<Link>>) {
         let link = Arc::new(Mutex::new(Link::Sound));
         let url =
@@ -163,12 +165,12 @@ impl Store {
         (url.into(), link)
     }
 
-    /// Behind S3's back.
+    /// Writes an object through the filer, bypassing the S3 API.
     pub fn overwrite(&self, key: &str, content: &[u8]) -> bool {
         self.ask_filer("PUT", key, content).is_ok()
     }
 
-    /// The same.
+    /// Reads an object through the filer, bypassing the S3 API.
     pub fn read(&self, key: &str) -> Option<Vec<u8>> {
         self.ask_filer("GET", key, b"").ok()
     }
@@ -201,7 +203,7 @@ fn read_head(mut stream: &TcpStream) -> io::Result<String> {
     Ok(head)
 }
 
-/// One request and its answer.
+/// Proxies one request and its response, according to the mode.
 fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u64> {
     let head = read_head(client)?;
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
@@ -274,7 +276,8 @@ fn carry(mut client: &TcpStream, port: u16, link: &Mutex<Link>) -> io::Result<u6
     }
 }
 
-/// The link stays locked meanwhile, so whoever has an answer finds it counted.
+/// Forwards a response and counts the traffic. The mode stays locked meanwhile, so a response is always counted by the
+/// time the test can read the counters.
 fn carry_counted(
     mut server: TcpStream,
     mut client: &TcpStream,

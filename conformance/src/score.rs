@@ -1,4 +1,4 @@
-//! The score: by file, in total, as a table and as JSON.
+//! The conformance score, per file and in total, formatted as a table or as JSON.
 
 use crate::compare::{Compared, Expected, compare};
 use crate::difference::Difference;
@@ -9,60 +9,61 @@ use std::fmt::Write;
 
 /// One file's result.
 pub struct FileScore {
-    /// Its name in the schedule.
+    /// The file's name in the schedule.
     pub name: String,
-    /// pg_regress found one of the expected outputs.
+    /// Whether the output matched one of pg_regress's expected files.
     pub passed: bool,
-    /// pg_regress is content because the file ended itself early; PostgreSQL's run went on.
+    /// Whether pg_regress passed the file only because it skipped itself, whereas PostgreSQL ran all of it.
     pub skipped: bool,
-    /// Statements answered as PostgreSQL answers them.
+    /// The number of statements with the same response as in PostgreSQL.
     pub matched: usize,
-    /// Statements in PostgreSQL's run.
+    /// The number of statements in PostgreSQL's run.
     pub total: usize,
-    /// The kind of each answer that differs.
+    /// The kind of difference for each statement whose response differs.
     pub differences: Vec<Difference>,
-    /// The server died or hung.
+    /// Whether the server died.
     pub crashed: bool,
-    /// A statement got no answer in time.
+    /// Whether a statement timed out.
     pub hung: bool,
-    /// Errors with SQLSTATE XX000 where PostgreSQL has none: statement and message.
+    /// The statement and message of each error with SQLSTATE XX000 that PostgreSQL does not raise.
     pub internal: Vec<String>,
-    /// Statements answered alike from the same state whose transaction state is then another.
+    /// The number of statements that start in the same transaction state and get the same response as in PostgreSQL,
+    /// but end in a different state.
     pub wrong_states: usize,
-    /// Milliseconds.
+    /// The elapsed time in milliseconds.
     pub took_ms: u128,
 }
 
-/// Everything of one run.
+/// The results of one complete run of the suites.
 #[derive(Default)]
 pub struct Score {
-    /// Version of the suite and of PostgreSQL.
+    /// The version of the suite and of PostgreSQL.
     pub version: String,
-    /// The commit that was judged.
+    /// The commit under test.
     pub commit: String,
-    /// Files in the order of the schedule.
+    /// The results of the files, in schedule order.
     pub files: Vec<FileScore>,
-    /// How many pass in a second run, with `redoubt.strict` off.
+    /// The number of files that pass in a second run with `redoubt.strict` off.
     pub files_passed_without_strict: usize,
-    /// Specs with their verdicts.
+    /// The name of each isolation spec, and whether it passed.
     pub specs: Vec<(String, bool)>,
-    /// Specs in which the server died or hung.
+    /// The number of specs in which the server died.
     pub spec_crashes: usize,
-    /// Specs that hung.
+    /// The number of specs that hung.
     pub spec_hangs: usize,
-    /// Errors with SQLSTATE XX000 in specs.
+    /// The number of errors with SQLSTATE XX000 in specs.
     pub spec_internal: usize,
-    /// Set-up statements of pg_regress that the server refused.
+    /// The set-up statements of pg_regress that the server rejected.
     pub refused: Vec<String>,
 }
 
-/// Judges one file; also returns what became of each statement.
+/// Scores one file, and also returns the comparison result of each statement.
 pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>) {
     let compared = compare(expected, &run.exchanges);
     let (mut matched, mut wrong_states, mut internal) = (0, 0, Vec::new());
     let mut differences = Vec::new();
     let mut claimed = vec![false; run.exchanges.len()];
-    // Before the first statement no transaction is open, here or there.
+    // Before the first statement, neither server has an open transaction.
     let mut states_agreed = true;
     for (expected, &compared) in expected.iter().zip(&compared) {
         let at = match compared {
@@ -94,8 +95,8 @@ pub fn judge(run: &FileRun, expected: &[Expected]) -> (FileScore, Vec<Compared>)
         }
     }
     let missing = compared.iter().filter(|&&compared| compared == Compared::Missing).count();
-    // Some files end themselves when the server lacks a feature, and that output is among the expected
-    // ones. It proves nothing about us where PostgreSQL went on.
+    // Some files exit early when the server lacks a feature, and that output is among the expected ones. That does not
+    // count as a pass if PostgreSQL ran the whole file.
     let skipped = run.passed && missing * 2 > expected.len();
     let score = FileScore {
         name: run.name.clone(),
@@ -122,7 +123,7 @@ fn first_line(text: &str) -> &str {
 }
 
 impl Score {
-    /// Adds a spec.
+    /// Adds the result of an isolation spec.
     pub fn add_spec(&mut self, run: &SpecRun) {
         self.specs.push((run.name.clone(), run.passed));
         self.spec_crashes += usize::from(run.crashed);
@@ -130,17 +131,17 @@ impl Score {
         self.spec_internal += run.exchanges.iter().filter(|exchange| is_internal(exchange)).count();
     }
 
-    /// Files that pass.
+    /// Returns the number of files that pass.
     pub fn files_passed(&self) -> usize {
         self.files.iter().filter(|file| file.passed).count()
     }
 
-    /// Specs that pass.
+    /// Returns the number of specs that pass.
     pub fn specs_passed(&self) -> usize {
         self.specs.iter().filter(|spec| spec.1).count()
     }
 
-    /// Statements that match, and all of them.
+    /// Returns the number of matching statements and the total number of statements.
     pub fn statements(&self) -> (usize, usize) {
         self.files.iter().fold((0, 0), |sum, file| (sum.0 + file.matched, sum.1 + file.total))
     }
@@ -149,7 +150,7 @@ impl Score {
         self.files.iter().map(of).sum()
     }
 
-    /// How many answers differ in each way.
+    /// Returns the number of differing responses of each kind.
     fn differences(&self) -> [(&'static str, usize); Difference::ALL.len()] {
         Difference::ALL.map(|kind| {
             (
@@ -159,22 +160,22 @@ impl Score {
         })
     }
 
-    /// Crashes in files and specs.
+    /// Returns the number of crashes in files and specs.
     pub fn crashes(&self) -> usize {
         self.counted(|file| usize::from(file.crashed)) + self.spec_crashes
     }
 
-    /// Hangs in files and specs.
+    /// Returns the number of hangs in files and specs.
     pub fn hangs(&self) -> usize {
         self.counted(|file| usize::from(file.hung)) + self.spec_hangs
     }
 
-    /// Errors that no server should give.
+    /// Returns the number of internal errors (SQLSTATE XX000) in files and specs.
     pub fn internal_errors(&self) -> usize {
         self.counted(|file| file.internal.len()) + self.spec_internal
     }
 
-    /// The totals as JSON, with every file and spec.
+    /// Returns the totals and the result of every file and spec as JSON.
     pub fn json(&self) -> Value {
         let (matched, total) = self.statements();
         let files: Vec<Value> = self.files.iter().map(file_json).collect();
@@ -201,7 +202,7 @@ impl Score {
         })
     }
 
-    /// The table that is printed.
+    /// Formats the score as a table for the terminal.
     pub fn table(&self) -> String {
         let mut out = String::new();
         for file in &self.files {

@@ -1,4 +1,4 @@
-//! A Redoubt server as a user runs it: a process, a directory, a port.
+//! Runs a Redoubt server as a user would: as a process with a data directory and a port.
 
 pub use crate::ports::unused_port;
 use std::fs;
@@ -9,10 +9,10 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a server may take to be ready before the test fails.
+/// The time that a server may take to become ready before the test fails.
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// The binary under test: `REDOUBT_BIN`, or the one that cargo built beside this test.
+/// Returns the binary under test: `REDOUBT_BIN`, or the one that cargo built along with this test.
 pub fn redoubt_binary() -> PathBuf {
     if let Some(path) = std::env::var_os("REDOUBT_BIN") {
         return path.into();
@@ -24,7 +24,8 @@ pub fn redoubt_binary() -> PathBuf {
     binary
 }
 
-/// A fresh directory for one test. It stays, to be looked at; `make test` removes those of what has passed.
+/// Creates a fresh directory for one test. It is left behind for inspection; `make test` removes the directories of
+/// passing tests.
 pub fn scratch_dir(name: &str) -> PathBuf {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let unique = format!("redoubt-{name}-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -33,19 +34,20 @@ pub fn scratch_dir(name: &str) -> PathBuf {
     path
 }
 
-/// The version psql says it has.
+/// Returns the output of `psql --version`.
 pub fn psql_version() -> String {
     let output =
         Command::new("psql").arg("--version").output().expect("psql is installed (make test installs it)");
     String::from_utf8_lossy(&output.stdout).trim().to_string()
 }
 
-/// The path of pgbench: PostgreSQL's server package, unpacked privately.
+/// Returns the path of pgbench, from a privately unpacked PostgreSQL server package.
 pub fn pgbench() -> PathBuf {
     fetched("").join("pgbench")
 }
 
-/// Options of `openssl s_client` for each cipher suite that a server with an ECDSA key offers. The first three are of TLS 1.3.
+/// Options of `openssl s_client` for each cipher suite that a server with an ECDSA key offers. The first three are for
+/// TLS 1.3.
 pub const CIPHER_SUITES: [&str; 6] = [
     "-ciphersuites TLS_AES_128_GCM_SHA256",
     "-ciphersuites TLS_AES_256_GCM_SHA384",
@@ -55,12 +57,12 @@ pub const CIPHER_SUITES: [&str; 6] = [
     "-tls1_2 -cipher ECDHE-ECDSA-CHACHA20-POLY1305",
 ];
 
-/// The path of openssl: Debian 12's, which still makes certificates of version 1.
+/// Returns the path of Debian 12's openssl, which can still create X.509 version 1 certificates.
 pub fn openssl() -> PathBuf {
     fetched("openssl").join("usr/bin/openssl")
 }
 
-/// The path of etcd: Debian's, unpacked privately.
+/// Returns the path of Debian's etcd, which is unpacked privately.
 pub fn etcd() -> PathBuf {
     static PATH: std::sync::LazyLock<PathBuf> =
         std::sync::LazyLock::new(|| fetched("etcd").join("usr/bin/etcd"));
@@ -74,39 +76,40 @@ pub(crate) fn fetched(what: &str) -> PathBuf {
     String::from_utf8_lossy(&output.stdout).trim().into()
 }
 
-/// A running server. It is killed when dropped, if it is a process of its own.
+/// A running Redoubt server. If it is a separate process, that is killed on drop.
 pub struct Server {
-    /// Nothing when it runs in the test's own process.
+    /// The server's process, or `None` if it runs inside the test's process.
     child: Option<Child>,
-    /// Its data directory.
+    /// The server's data directory.
     pub dir: PathBuf,
-    /// Its port.
+    /// The server's port.
     pub port: u16,
-    /// From start to the first answer.
+    /// The time from the start to the first successful query.
     pub ready_after: Duration,
 }
 
-/// How a server that was not expected to live ended.
+/// The exit status of a server that was expected to fail.
 #[derive(Debug)]
 pub struct Exit {
-    /// Its exit code.
+    /// The exit code.
     pub code: Option<i32>,
-    /// What it wrote to standard error.
+    /// The output on standard error.
     pub stderr: String,
 }
 
 impl Server {
-    /// Starts `redoubt start` and waits until it answers a query.
+    /// Runs `redoubt start` and waits until the server accepts queries.
     pub fn start(dir: &Path) -> Server {
         Server::start_with(dir, unused_port(), &[])
     }
 
-    /// The same with a port and further arguments.
+    /// Like `start`, with a given port and extra arguments.
     pub fn start_with(dir: &Path, port: u16, arguments: &[&str]) -> Server {
         Server::start_by(Server::command(dir, port, arguments), dir, port)
     }
 
-    /// Starts a server by a command that runs `redoubt start` on this directory and port, and waits until it answers.
+    /// Starts a server with a command that runs `redoubt start` on this directory and port, and waits until it accepts
+    /// queries.
     pub fn start_by(mut command: Command, dir: &Path, port: u16) -> Server {
         let started = Instant::now();
         let child = command.stdout(Stdio::null()).stderr(log_file(dir)).spawn().expect("the binary starts");
@@ -117,14 +120,15 @@ impl Server {
         server
     }
 
-    /// A server that runs in this process and listens on this port; `dir` is for its sockets. Whoever started it ends it.
+    /// Wraps a server that runs inside this process and listens on `port`; `dir` is for its sockets. The caller is
+    /// responsible for stopping it.
     pub fn in_this_process(dir: &Path, port: u16) -> Server {
         let mut server = Server { child: None, dir: dir.to_path_buf(), port, ready_after: Duration::ZERO };
         server.wait_until_ready();
         server
     }
 
-    /// The command line that starts a server on `dir`.
+    /// Returns the command line that starts a server on `dir`.
     pub fn command(dir: &Path, port: u16, arguments: &[&str]) -> Command {
         let mut command = Command::new(redoubt_binary());
         command.arg("start").arg("-D").arg(dir).arg("-p").arg(port.to_string());
@@ -134,7 +138,7 @@ impl Server {
         command
     }
 
-    /// Runs a start that must fail, to its end.
+    /// Runs a `redoubt start` that is expected to fail, and waits for it to exit.
     pub fn start_that_fails(dir: &Path, port: u16, arguments: &[&str]) -> Exit {
         let output = Server::command(dir, port, arguments).output().expect("the binary starts");
         Exit { code: output.status.code(), stderr: String::from_utf8_lossy(&output.stderr).into_owned() }
@@ -142,7 +146,7 @@ impl Server {
 
     fn wait_until_ready(&mut self) {
         let deadline = Instant::now() + READY_LIMIT;
-        // pg_isready has no waiting mode, so it is asked again. The pause leaves the processor to the server.
+        // pg_isready cannot wait, so it is polled. The pause leaves CPU time for the server.
         while Instant::now() < deadline {
             let ended =
                 self.child.as_mut().map(|child| child.try_wait().expect("the child can be waited for"));
@@ -157,14 +161,14 @@ impl Server {
         panic!("the server was not ready within {READY_LIMIT:?}:\n{}", self.log_tail());
     }
 
-    /// What `pg_isready` says.
+    /// Whether `pg_isready` reports the server as ready.
     pub fn is_ready(&self) -> bool {
         let port = self.port.to_string();
         let status = Command::new("pg_isready").args(["-q", "-h", "127.0.0.1", "-p", &port]).status();
         status.expect("pg_isready is installed").success()
     }
 
-    /// psql with this server's address and no start-up file.
+    /// Returns a psql command for this server that reads no start-up file.
     pub fn psql_command(&self) -> Command {
         let mut command = Command::new("psql");
         command.args([
@@ -182,7 +186,7 @@ impl Server {
         command
     }
 
-    /// Runs SQL through psql; the rows, unaligned, or the error text.
+    /// Runs SQL through psql. Returns the unaligned rows, or the error text.
     pub fn try_psql(&self, sql: &str) -> Result<String, String> {
         let output = self.psql_command().args(["-Atq", "-v", "ON_ERROR_STOP=1", "-c", sql]).output();
         text_of(output.expect("psql is installed"))
@@ -193,14 +197,14 @@ impl Server {
         self.try_psql(sql).unwrap_or_else(|error| panic!("{sql}\n{error}\n{}", self.log_tail()))
     }
 
-    /// `kill -9`.
+    /// Kills the server with SIGKILL, and returns its data directory.
     pub fn kill(mut self) -> PathBuf {
         self.process().kill().expect("the server can be killed");
         self.process().wait().expect("the server ends");
         self.dir.clone()
     }
 
-    /// SIGTERM; returns the exit code.
+    /// Stops the server with SIGTERM, and returns its exit code.
     pub fn stop(mut self) -> Option<i32> {
         let pid = self.pid().to_string();
         let sent = Command::new("kill").args(["-TERM", &pid]).status().expect("kill runs");
@@ -209,7 +213,7 @@ impl Server {
         status.code().or(status.signal().map(|signal| 128 + signal))
     }
 
-    /// The process id.
+    /// Returns the server's process ID.
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("the server is a process of its own").id()
     }
@@ -218,12 +222,12 @@ impl Server {
         self.child.as_mut().expect("the server is a process of its own")
     }
 
-    /// What the servers on this directory have written to standard error so far.
+    /// Returns everything that servers on this directory have written to standard error so far.
     pub fn log(dir: &Path) -> String {
         fs::read_to_string(log_path(dir)).unwrap_or_default()
     }
 
-    /// The last lines of its log.
+    /// Returns the last lines of the server's log.
     pub fn log_tail(&self) -> String {
         let Ok(file) = fs::File::open(log_path(&self.dir)) else { return String::new() };
         let lines: Vec<String> = BufReader::new(file).lines().map_while(Result::ok).collect();
@@ -233,7 +237,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Already gone is fine: `kill` and `stop` end here too.
+        // The process may already have exited, because `kill` and `stop` also end here.
         if let Some(child) = &mut self.child {
             let _gone = child.kill();
             let _reaped = child.wait();

@@ -1,28 +1,28 @@
-//! A session of psql that stays open: for tests in which transactions wait for one another.
+//! A psql session that stays open between statements, for tests in which transactions wait for each other.
 
 use crate::Server;
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// An open session. It ends when dropped.
+/// An open psql session. It ends on drop.
 pub struct OpenSession {
     child: Child,
     input: Option<ChildStdin>,
     output: Lines<BufReader<ChildStdout>>,
-    /// What the last statements printed.
+    /// The output lines of the last call to `run`.
     pub printed: Vec<String>,
 }
 
-/// What psql prints behind the answers to one call.
+/// The marker that psql echoes after the output of each call.
 const MARK: &str = "-- answered";
 
 impl OpenSession {
-    /// Connects.
+    /// Opens a session on the server.
     pub fn start(server: &Server) -> OpenSession {
         Self::start_by(&mut server.psql_command())
     }
 
-    /// Connects by a command line of psql.
+    /// Opens a session with the given psql command line.
     pub fn start_by(psql: &mut Command) -> OpenSession {
         let mut child = psql
             .arg("-Atq")
@@ -36,14 +36,15 @@ impl OpenSession {
         OpenSession { child, input, output, printed: Vec::new() }
     }
 
-    /// Runs statements and waits for the answer: the last one's SQLSTATE, or nothing if the server has gone.
+    /// Runs statements and waits for them. Returns the last one's SQLSTATE, or an empty string if the connection is
+    /// lost.
     pub fn run(&mut self, sql: &str) -> String {
         self.printed.clear();
         let input = self.input.as_mut().expect("open until dropped");
         if input.write_all(format!("{sql}\n\\echo {MARK} :SQLSTATE\n").as_bytes()).is_err() {
             return String::new();
         }
-        // A closed pipe shows when the answer is read.
+        // A closed pipe is detected when the output is read.
         let _flushed = input.flush();
         while let Some(Ok(line)) = self.output.next() {
             match line.strip_prefix(MARK) {
@@ -57,7 +58,7 @@ impl OpenSession {
 
 impl Drop for OpenSession {
     fn drop(&mut self) {
-        // psql ends with its input.
+        // psql exits when its input is closed.
         drop(self.input.take());
         let _ended = self.child.wait();
     }

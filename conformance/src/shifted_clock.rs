@@ -1,4 +1,4 @@
-//! A wall clock that a test can set, for the processes that it chooses. Their monotonic clock stays as it is.
+//! A wall clock that a test can shift for selected processes. Their monotonic clock is not affected.
 
 use crate::server::{Server, fetched, scratch_dir};
 use std::fs;
@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-/// See the module. It works by Debian's libfaketime.
+/// A shiftable wall clock, implemented with Debian's libfaketime.
 pub struct ShiftedClock {
     library: PathBuf,
     offset_file: PathBuf,
 }
 
 impl ShiftedClock {
-    /// One that shows the right time.
+    /// Creates a clock that shows the real time.
     pub fn right() -> Self {
         let folders = fs::read_dir(fetched("faketime").join("usr/lib")).expect("a folder").flatten();
         let library = folders
@@ -25,7 +25,7 @@ impl ShiftedClock {
         clock
     }
 
-    /// Has a command and its children read this clock.
+    /// Makes a command and its child processes use this clock.
     pub fn give_to<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let switches = ["FAKETIME_CACHE_DURATION", "FAKETIME_DONT_FAKE_MONOTONIC", "NO_FAKE_STAT"];
         command
@@ -34,7 +34,7 @@ impl ShiftedClock {
             .envs(switches.map(|name| (name, "1")))
     }
 
-    /// Puts it so far ahead of the right time. A running process sees that within two seconds.
+    /// Sets the clock `offset_s` seconds ahead of the real time. A running process sees the change within two seconds.
     pub fn shift(&self, offset_s: i64) {
         let new = self.offset_file.with_extension("new");
         fs::write(&new, format!("{offset_s:+}\n"))
@@ -42,7 +42,7 @@ impl ShiftedClock {
             .expect("written");
     }
 
-    /// The same, and waits until a server sees it.
+    /// Like `shift`, but waits until the server sees the change.
     pub fn shift_for(&self, server: &Server, offset_s: i64) {
         self.shift(offset_s);
         let expected_s = || UNIX_EPOCH.elapsed().expect("after 1970").as_secs_f64() + offset_s as f64;

@@ -1,49 +1,49 @@
-//! The same queries to Redoubt and to PostgreSQL, and what their answers say of each other.
+//! Sends the same queries to Redoubt and PostgreSQL, and compares their responses.
 
 use crate::generators::Servers;
 use crate::raw_client::{Message, RawClient};
 use std::collections::BTreeMap;
 
-/// Settings of both sessions: no query may hold the run up.
+/// The settings of both sessions. The timeout keeps any single query from stalling the run.
 pub const SETTINGS: &str = "SET statement_timeout = '5s'; SET client_min_messages = error; SET jit = off";
-/// What a query that was stopped says.
+/// The SQLSTATE of a cancelled query.
 const QUERY_CANCELED: &str = "57014";
-/// What a subquery says that has too many rows for a value.
+/// The SQLSTATE of a scalar subquery that returns more than one row.
 const CARDINALITY_VIOLATION: &str = "21000";
 
 const NAMES: [&str; 2] = ["PostgreSQL", "Redoubt"];
-/// How much of a row a report shows.
+/// The maximum length of a row in a report.
 const SHOWN_BYTES: usize = 300;
 
-/// What is compared of an answer.
+/// A function that extracts the comparable lines from a response.
 pub type Rows = fn(&[Message]) -> Vec<String>;
 
-/// Two sessions over the same tables.
+/// A pair of sessions, on Redoubt and on PostgreSQL, with the same tables.
 pub struct SideBySide {
     pub ours: RawClient,
     pub theirs: RawClient,
 }
 
-/// How two answers compare.
+/// The result of comparing the two servers' responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answers {
-    /// The same rows.
+    /// Both servers returned the same rows.
     Same,
-    /// Both refuse, with the same SQLSTATE; or one met a subquery with too many rows: whether it is asked at all is up
-    /// to the plan.
+    /// Both servers failed with the same SQLSTATE. Also used if one hit a subquery with too many rows, because the plan
+    /// determines whether that subquery runs at all.
     Refused,
-    /// Redoubt says that it does not support something that PostgreSQL does.
+    /// Redoubt reports as unsupported something that PostgreSQL supports.
     Unsupported(String),
-    /// One of them took too long.
+    /// One of the servers timed out.
     TimedOut,
-    /// What differs.
+    /// The responses differ, as this text describes.
     Different(String),
-    /// Sessions did not run in the same order on both, so that their answers need not agree.
+    /// The sessions ran in a different order on the two servers, so their responses need not agree.
     Unordered,
 }
 
 impl Answers {
-    /// Makes this the first outcome of a case that is not `Same`.
+    /// Stores `outcome` unless an earlier outcome other than `Same` is already stored.
     pub(crate) fn keep_first(&mut self, statement: &str, outcome: Answers) {
         if *self == Answers::Same {
             *self = match outcome {
@@ -54,33 +54,34 @@ impl Answers {
     }
 }
 
-/// What one seed's queries came to.
+/// The counts and differences from one seed's queries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Queries with the same rows.
+    /// The number of queries with the same rows.
     pub same: usize,
-    /// Queries that both refuse.
+    /// The number of queries that failed on both servers.
     pub refused: usize,
-    /// Queries that only PostgreSQL supports.
+    /// The number of queries that only PostgreSQL supports.
     pub unsupported: usize,
-    /// Queries that took too long on either side.
+    /// The number of queries that timed out on either server.
     pub timed_out: usize,
-    /// Cases that were compared only until their sessions ran in different orders.
+    /// The number of cases that were compared only until their sessions ran in different orders.
     pub unordered: usize,
-    /// The others, each with what differs.
+    /// The cases whose results differ, each with a description of the difference.
     pub different: Vec<(String, String)>,
-    /// How many steps of each kind have aged the tables.
+    /// The number of ageing steps of each kind that have run.
     pub aged: BTreeMap<&'static str, usize>,
-    /// How many answers of a reader or a standby were the writer's, by what went on beside them.
+    /// The number of reader and standby results that matched the writer's, by the state of the concurrent transaction.
     pub on_replicas: BTreeMap<&'static str, usize>,
-    /// How many requests, waits and cancels the scripts have had, and how many errors and notices of each SQLSTATE.
+    /// The numbers of requests, waits and cancels in scripts, and of errors and notices by SQLSTATE.
     pub events: BTreeMap<String, usize>,
-    /// The steps that have aged the current tables since the last difference, which has the earlier ones.
+    /// The steps that have aged the current tables since the last difference. Earlier steps are reported with that
+    /// difference.
     pub(crate) past: Vec<String>,
 }
 
 impl Tally {
-    /// Counts one comparison. `case` is the text that repeats it.
+    /// Counts one comparison. `case` is the text that reproduces it.
     pub(crate) fn record(&mut self, case: &str, answers: Answers) {
         match answers {
             Answers::Same => self.same += 1,
@@ -98,14 +99,14 @@ impl Tally {
         }
     }
 
-    /// How many comparisons there were.
+    /// Returns the total number of comparisons.
     pub fn total(&self) -> usize {
         self.same + self.refused + self.unsupported + self.timed_out + self.unordered + self.different.len()
     }
 }
 
 impl SideBySide {
-    /// A session with each server, in its database `postgres`, after `set_up`.
+    /// Opens a session on each server, in the database `postgres`, and runs `set_up`.
     pub fn new(servers: &Servers, set_up: &str) -> Result<SideBySide, String> {
         let mut both = SideBySide {
             ours: RawClient::session(servers.our_port),
@@ -116,7 +117,7 @@ impl SideBySide {
         Ok(both)
     }
 
-    /// Runs statements that must succeed on both.
+    /// Runs statements that must succeed on both servers.
     pub fn execute(&mut self, text: &str) -> Result<(), String> {
         for (name, answer) in NAMES.iter().zip(self.answers(text)?) {
             if let Some(error) = error_of(&answer) {
@@ -126,13 +127,13 @@ impl SideBySide {
         Ok(())
     }
 
-    /// One query to both.
+    /// Runs a query on both servers and compares the responses.
     pub fn ask(&mut self, query: &str, rows: Rows) -> Result<Answers, String> {
         let [theirs, ours] = self.answers(query)?;
         Ok(compare(&theirs, &ours, rows))
     }
 
-    /// PostgreSQL's and Redoubt's. The servers work at the same time.
+    /// Runs a query on both servers concurrently. Returns PostgreSQL's response and then Redoubt's.
     pub fn answers(&mut self, query: &str) -> Result<[Vec<Message>; 2], String> {
         let mut clients = [&mut self.theirs, &mut self.ours];
         for client in &mut clients {
@@ -150,7 +151,7 @@ pub fn compare(theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
     compare_named(NAMES, theirs, ours, rows)
 }
 
-/// The same for any two servers, of which the first is right.
+/// Compares the responses of any two named servers, of which the first is the reference.
 pub fn compare_named(names: [&str; 2], theirs: &[Message], ours: &[Message], rows: Rows) -> Answers {
     let error = |messages: &[Message]| messages.iter().find(|message| message.kind == b'E').cloned();
     let state = |error: &Message| error.field(b'C').unwrap_or_default();
@@ -174,18 +175,18 @@ pub fn compare_named(names: [&str; 2], theirs: &[Message], ours: &[Message], row
     }
 }
 
-/// The SQLSTATE and message of an answer's error.
+/// Returns the SQLSTATE and message of a response's error, if it has one.
 pub fn error_of(answer: &[Message]) -> Option<String> {
     answer.iter().find(|message| message.kind == b'E').map(Message::error)
 }
 
-/// The sorted rows of statements that must succeed.
+/// Runs statements that must succeed, and returns their sorted rows.
 pub fn ask_rows(client: &mut RawClient, query: &str) -> Result<Vec<String>, String> {
     let answer = client.query(query);
     error_of(&answer).map_or_else(|| Ok(sorted_rows(&answer)), |error| Err(format!("{query}: {error}")))
 }
 
-/// The rows as text.
+/// Returns a response's rows as text.
 pub fn rows(messages: &[Message]) -> Vec<String> {
     messages
         .iter()
@@ -212,8 +213,8 @@ fn shown(value: Option<&[u8]>) -> String {
     value.map_or_else(|| "NULL".into(), |value| plain_number(&String::from_utf8_lossy(value)).into())
 }
 
-/// A value; a decimal number without the zeros at its end or the sign of zero. Of numbers that are equal, which one
-/// stands for all of them is up to the plan: 1.0 or 1.00, 0 or -0.
+/// Normalizes a value by removing a decimal number's trailing zeros and the sign of zero. The plan determines which of
+/// several equal numbers represents a group: 1.0 or 1.00, 0 or -0.
 pub fn plain_number(text: &str) -> &str {
     if text == "-0" {
         return "0";

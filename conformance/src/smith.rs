@@ -1,5 +1,5 @@
-//! sqlsmith: random queries, generated from PostgreSQL's catalogs by Debian's sqlsmith, and asked of PostgreSQL and
-//! Redoubt alike. Answers are not compared: most depend on times, numbers and order.
+//! Runs random queries, which Debian's sqlsmith generates from PostgreSQL's catalogs, on both PostgreSQL and Redoubt.
+//! Results are not compared, because most depend on times, numbers and row order.
 
 use crate::recording::{Ended, Exchange};
 use crate::reference::readable_copy;
@@ -13,52 +13,52 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Both servers with the tables of the suite's first file and of the random queries, and sqlsmith.
+/// The sqlsmith program and both servers, which have the tables of the suite's first file and of the random queries.
 pub struct Smith {
     suite: Suite,
-    /// Where sqlsmith is unpacked.
+    /// The directory into which sqlsmith is unpacked.
     program: PathBuf,
     home: PathBuf,
     postgres: Run,
     redoubt: Run,
 }
 
-/// What became of one query.
+/// The outcome of one query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It ran.
+    /// The query succeeded.
     Ran,
-    /// It gave an error: SQLSTATE and message.
+    /// The query failed with this SQLSTATE and message.
     Failed(String, String),
-    /// The server ended.
+    /// The server exited.
     Crashed,
-    /// Nothing was heard for too long.
+    /// The server did not respond within the time limit.
     Hung,
 }
 
-/// What became of one seed's queries, or of several seeds'.
+/// The outcomes of the queries of one or more seeds.
 #[derive(Default)]
 pub struct SmithScore {
-    /// Queries asked.
+    /// The number of queries sent.
     pub asked: usize,
-    /// Of these PostgreSQL ran so many.
+    /// The number of queries that succeeded on PostgreSQL.
     pub theirs: usize,
-    /// And of those Redoubt ran so many.
+    /// The number of queries that succeeded on both servers.
     pub both: usize,
-    /// Queries at which Redoubt ended.
+    /// The queries on which Redoubt crashed.
     pub crashes: Vec<String>,
-    /// Queries that Redoubt did not answer.
+    /// The queries on which Redoubt hung.
     pub hangs: Vec<String>,
-    /// Queries with `XX000` where PostgreSQL has none, and the message.
+    /// The queries that raised `XX000` only in Redoubt, each with the message.
     pub internal: Vec<(String, String)>,
-    /// Features refused with `0A000` in queries that PostgreSQL runs.
+    /// Counts of the features that Redoubt rejected with `0A000` in queries that PostgreSQL runs.
     pub unsupported: BTreeMap<String, usize>,
-    /// Other errors in queries that PostgreSQL runs: SQLSTATE and message.
+    /// Counts of other errors in queries that PostgreSQL runs, by SQLSTATE and message.
     pub others: BTreeMap<(String, String), usize>,
 }
 
 impl Smith {
-    /// Fetches sqlsmith, starts both servers and makes the tables.
+    /// Downloads sqlsmith, starts both servers and creates the tables.
     pub fn start(suite: &Suite) -> Result<Smith, String> {
         let program = fetched("sqlsmith")?;
         let home = scratch_dir("sqlsmith");
@@ -78,7 +78,7 @@ impl Smith {
         Ok(Smith { suite: copy, program, home, postgres, redoubt })
     }
 
-    /// The queries that sqlsmith makes of a seed.
+    /// Returns the queries that sqlsmith generates for a seed.
     pub fn queries(&self, seed: u32, count: usize) -> Result<Vec<String>, String> {
         let (port, database) = self.postgres.address();
         let mut command = Command::new(self.program.join("usr/bin/sqlsmith"));
@@ -98,7 +98,7 @@ impl Smith {
         Ok(queries.map(str::to_string).collect())
     }
 
-    /// Asks both servers.
+    /// Runs the queries on both servers and returns the score.
     pub fn ask(&mut self, queries: &[String]) -> Result<SmithScore, String> {
         let script = self.home.join("queries.sql");
         let theirs = outcomes(&mut self.postgres, queries, &script)?;
@@ -111,7 +111,8 @@ impl Smith {
     }
 }
 
-/// Asks one server, each query in a transaction that is rolled back, with sqlsmith's own limit of a second.
+/// Runs the queries on one server, each in a transaction that is rolled back, with sqlsmith's own timeout of one
+/// second.
 fn outcomes(run: &mut Run, queries: &[String], script: &Path) -> Result<Vec<Outcome>, String> {
     let mut outcomes = Vec::with_capacity(queries.len());
     while outcomes.len() < queries.len() {
@@ -123,7 +124,7 @@ fn outcomes(run: &mut Run, queries: &[String], script: &Path) -> Result<Vec<Outc
         }
         std::fs::write(script, text).map_err(|error| format!("{}: {error}", script.display()))?;
         let before = outcomes.len();
-        // The two settings come first, then three statements a query.
+        // The two settings come first, followed by three statements per query.
         let asked = run.script(script)?;
         let answers = asked.get(2..).unwrap_or_default().chunks(3).filter_map(|three| three.get(1));
         outcomes.extend(answers.map(outcome));
@@ -146,7 +147,7 @@ fn outcome(exchange: &Exchange) -> Outcome {
 }
 
 impl SmithScore {
-    /// Counts a query.
+    /// Adds the outcomes of one query.
     pub fn add(&mut self, query: &str, theirs: &Outcome, ours: Outcome) {
         let they_ran = *theirs == Outcome::Ran;
         self.asked += 1;
@@ -186,7 +187,8 @@ impl SmithScore {
         }
     }
 
-    /// Whether nothing went wrong, and at least half of what PostgreSQL runs ran.
+    /// Whether there was no crash, hang or internal error, and Redoubt ran at least half of the queries that PostgreSQL
+    /// ran.
     pub fn holds(&self) -> bool {
         self.crashes.is_empty()
             && self.hangs.is_empty()
@@ -194,7 +196,7 @@ impl SmithScore {
             && self.both * 2 >= self.theirs
     }
 
-    /// The score in words.
+    /// Formats the score as text.
     pub fn table(&self) -> String {
         let mut out = format!(
             "{} queries: PostgreSQL runs {}, of which Redoubt runs {}\ncrashes {}, hangs {}, internal errors {}\n",
@@ -227,7 +229,7 @@ impl SmithScore {
         out
     }
 
-    /// The score as JSON.
+    /// Returns the score as JSON.
     pub fn json(&self) -> Value {
         json!({
             "queries": self.asked,

@@ -1,7 +1,7 @@
-//! A proxy that has the cluster switch over between its clients' requests, at random. No client may be able to tell.
+//! A proxy that triggers switchovers at random between its clients' requests. Clients must not be able to detect them.
 //!
-//! It waits for a moment at which every session can move: none is in a request or a transaction, and none has mentioned
-//! temporary objects or a cursor WITH HOLD.
+//! It waits until every session can be moved: none is in a request or a transaction, and none has mentioned temporary
+//! objects or a cursor WITH HOLD.
 
 use crate::dice::Dice;
 use crate::target::run;
@@ -14,17 +14,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// How long a switchover is tried again. The writer before has to come back as a reader first.
+/// How long a failing switchover is retried. The previous writer has to rejoin as a reader first.
 const RETRY_LIMIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The codes of SSLRequest and GSSENCRequest.
 const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
-/// A session that has sent one of these may be unable to move.
+/// SQL fragments after which a session may no longer be movable.
 const TIES: [&[u8]; 2] = [b"TEMP ", b"WITH HOLD"];
 
-/// The proxy. It accepts clients until it is dropped.
+/// The proxy that triggers switchovers. It accepts clients until it is dropped.
 pub struct Switchovers {
-    /// Where it listens.
+    /// The port that clients connect to.
     pub port: u16,
     shared: Arc<Shared>,
 }
@@ -36,31 +36,32 @@ struct Shared {
     /// The mean number of requests between two switchovers.
     interval: usize,
     is_closed: AtomicBool,
-    /// Held during a switchover, so that no request passes.
+    /// The shared state. Its lock is held during a switchover, so that no request is forwarded.
     state: Mutex<State>,
 }
 
 struct State {
     dice: Dice,
-    /// Requests until the next switchover is due.
+    /// The number of requests until the next switchover is due.
     countdown: usize,
     sessions: BTreeMap<usize, Session>,
-    /// How many switchovers there were, or why one has failed.
+    /// The number of switchovers so far, or the error of one that failed.
     outcome: Result<usize, String>,
 }
 
 #[derive(Default)]
 struct Session {
-    /// How many ReadyForQuery the server owes.
+    /// The number of ReadyForQuery messages that the server has yet to send.
     unanswered: usize,
-    /// Messages have been sent that await a Sync.
+    /// Whether messages have been sent that still need a Sync.
     is_mid_request: bool,
     is_in_transaction: bool,
     is_tied: bool,
 }
 
 impl Switchovers {
-    /// For the cluster in `directory`, which has a reader. It switches over once in about `interval` requests.
+    /// Starts the proxy for the cluster in `directory`, which must have a reader. It switches over about once in
+    /// `interval` requests.
     pub(crate) fn start(
         binary: PathBuf,
         directory: PathBuf,
@@ -87,10 +88,10 @@ impl Switchovers {
         Ok(Switchovers { port, shared })
     }
 
-    /// How many switchovers there have been.
+    /// Returns the number of switchovers so far.
     ///
     /// # Errors
-    /// What `ctl failover` has printed, if one could not be made.
+    /// Returns the output of `ctl failover` if a switchover failed.
     pub fn count(&self) -> Result<usize, String> {
         self.shared.state().outcome.clone()
     }
@@ -143,7 +144,7 @@ impl Shared {
         state.countdown = state.countdown.saturating_sub(usize::from(ends_request));
         let Some(session) = state.sessions.get_mut(&number) else { return };
         session.unanswered += usize::from(ends_request);
-        // The data of a COPY belong to the request that has begun it.
+        // COPY data belongs to the request that started the COPY.
         if !matches!(kind, b'd' | b'c' | b'f') {
             session.is_mid_request = !ends_request;
         }
@@ -179,14 +180,14 @@ impl Session {
     }
 }
 
-/// Passes messages on until either side closes. `inspect` sees each one first.
+/// Forwards messages until either side closes. `inspect` is called on each one first.
 fn relay(from: &TcpStream, to: &TcpStream, inspect: impl Fn(&[u8])) -> io::Result<()> {
     let (mut from, mut to) = (BufReader::new(from), BufWriter::new(to));
     loop {
         let message = read_frame(&mut from, 1)?;
         inspect(&message);
         to.write_all(&message)?;
-        // Output before a Sync leaves in full pieces, which may end within a message.
+        // Before a Sync, the server sends its output in full buffers, which may end in the middle of a message.
         if !has_message(from.buffer()) {
             to.flush()?;
         }
@@ -197,7 +198,7 @@ fn has_message(bytes: &[u8]) -> bool {
     matches!(*bytes, [_, a, b, c, d, ..] if bytes.len() > u32::from_be_bytes([a, b, c, d]) as usize)
 }
 
-/// A message, or a packet of the startup, which has no byte for its type.
+/// Reads a message, or a startup packet, which has no type byte.
 fn read_frame(from: &mut impl Read, type_bytes: usize) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; type_bytes + 4];
     from.read_exact(&mut frame)?;

@@ -1,4 +1,4 @@
-//! A server under judgement: Redoubt, or PostgreSQL itself as the reference.
+//! A server under test: Redoubt, or PostgreSQL itself as the reference.
 
 mod replicas;
 
@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long a server may take from its start to its first answer.
+/// The time that a server may take from its start to its first successful query.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-/// Address space of one server: a query that would eat the machine's memory ends in a failed
-/// allocation, so that only its own server falls. 4 GiB.
+/// Limits a server's address space to 4 GiB. A query that would exhaust the machine's memory then fails to allocate,
+/// which affects only its own server.
 const MEMORY_LIMIT: &str = "--as=4294967296";
-/// Nobody: the user that PostgreSQL, which refuses root, runs as when we are root.
+/// The UID of `nobody`. PostgreSQL cannot run as root, so it runs as this user when the tests run as root.
 const UNPRIVILEGED: &str = "65534";
-/// The statements by which pg_regress itself sets its database up (pg_regress.c, `create_database`).
+/// The settings that pg_regress applies to its database (`create_database` in pg_regress.c).
 const SETTINGS: &[(&str, &str)] = &[
     ("lc_messages", "C"),
     ("lc_monetary", "C"),
@@ -27,7 +27,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 enum Kind {
     Redoubt(PathBuf),
-    /// With `pg_resetwal` options that make this cluster's numbers unlike another's.
+    /// PostgreSQL, with `pg_resetwal` options that give this cluster different OIDs and transaction IDs than another.
     Postgres(&'static [&'static str]),
 }
 
@@ -35,24 +35,24 @@ enum Kind {
 pub struct Target {
     kind: Kind,
     suite: Suite,
-    /// Holds the data directory and the log.
+    /// The directory that contains the data directory and the log.
     home: PathBuf,
-    /// Where it listens.
+    /// The server's port.
     pub port: u16,
     /// Whether PostgreSQL flushes its log, as Redoubt always does.
     pub fsync: bool,
-    /// Further settings.
+    /// Extra settings for the server's command line.
     pub settings: &'static [&'static str],
-    /// Where PostgreSQL finds locales that the system lacks.
+    /// A directory in which PostgreSQL finds locales that the system lacks.
     pub locales: Option<PathBuf>,
     is_strict: bool,
     child: Option<Child>,
-    /// Whether that process supervises others.
+    /// Whether the server's process supervises member processes.
     has_members: bool,
 }
 
 impl Target {
-    /// Redoubt, as `binary`.
+    /// Describes a Redoubt server that runs `binary`. It is not started yet.
     pub fn redoubt(suite: &Suite, binary: PathBuf, home: PathBuf, port: u16) -> Target {
         Target {
             kind: Kind::Redoubt(binary),
@@ -68,7 +68,7 @@ impl Target {
         }
     }
 
-    /// PostgreSQL from the suite. `reset` goes to pg_resetwal after initdb.
+    /// Describes a PostgreSQL server from the suite. `reset` is passed to pg_resetwal after initdb.
     pub fn postgres(suite: &Suite, reset: &'static [&'static str], home: PathBuf, port: u16) -> Target {
         Target {
             kind: Kind::Postgres(reset),
@@ -84,13 +84,13 @@ impl Target {
         }
     }
 
-    /// With `redoubt.strict` on, as the lists in `passing/` need it.
+    /// Turns `redoubt.strict` on, as the lists in `passing/` require.
     pub fn strict(mut self) -> Target {
         self.is_strict = true;
         self
     }
 
-    /// Makes a fresh data directory and starts on it.
+    /// Creates a fresh data directory and starts the server on it.
     pub fn start_fresh(&mut self) -> Result<(), String> {
         let data = self.remove_data()?;
         fs::create_dir_all(&self.home).map_err(|error| format!("{}: {error}", self.home.display()))?;
@@ -112,7 +112,7 @@ impl Target {
         self.start()
     }
 
-    /// Starts on a copy of a packed data directory.
+    /// Starts the server on a copy of an archived data directory.
     pub fn start_from(&mut self, packed: &Path) -> Result<(), String> {
         crate::unpack(packed, &self.remove_data()?, &["--strip-components=1"])
             .map_err(|error| format!("{}: {error}", packed.display()))?;
@@ -128,7 +128,7 @@ impl Target {
         Ok(data)
     }
 
-    /// Starts on the directory that is there.
+    /// Starts the server on its existing data directory.
     pub fn start(&mut self) -> Result<(), String> {
         self.start_with("")
     }
@@ -153,8 +153,7 @@ impl Target {
             }
             Kind::Postgres(_) => {
                 let mut command = self.server("postgres");
-                // What pg_regress's own instance has, and no just-in-time compiler, which would
-                // need a library of its own.
+                // Use the settings of pg_regress's own instance, and disable JIT, which would need an extra library.
                 let fsync = if self.fsync { "fsync=on" } else { "fsync=off" };
                 let own = ["max_prepared_transactions=2", "listen_addresses=127.0.0.1", fsync, "jit=off"];
                 command.args(own.iter().chain(self.settings).flat_map(|setting| ["-c", setting]));
@@ -182,8 +181,8 @@ impl Target {
         Err(format!("the server was not ready within {READY_LIMIT:?}:\n{}", self.log_tail(20)))
     }
 
-    /// Creates `database` and sets it up as pg_regress does. Returns the database to use, which is
-    /// `postgres` if a server can make no other, and the statements that failed.
+    /// Creates `database` and sets it up as pg_regress does. Returns the database to use, which is `postgres` if the
+    /// creation failed, and the statements that failed.
     pub fn set_up(&self, database: &str) -> (String, Vec<String>) {
         let mut failed = Vec::new();
         let mut attempt = |sql: String| {
@@ -214,33 +213,35 @@ impl Target {
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
-    /// [`crate::check_integrity`] of its directory.
+    /// Calls [`crate::check_integrity`] on the server's data directory.
     pub fn check_integrity(&self, options: &[String]) -> Result<(), String> {
         let Kind::Redoubt(binary) = &self.kind else { return Err("PostgreSQL has no ctl check".into()) };
         crate::check_integrity(binary, &self.data(), options)
     }
 
-    /// Whether the process still runs.
+    /// Whether the server's process is still running.
     pub fn is_alive(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
-    /// Ends the process as a power failure does. PostgreSQL's children see that their parent is gone.
+    /// Kills the server abruptly, as in a power failure. PostgreSQL's child processes exit when they notice that their
+    /// parent is gone.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // A supervisor is asked to stop, or its members would still have the directory and the ports at the next start.
+            // A supervisor is stopped with SIGINT instead, because otherwise its members would still hold the directory
+            // and the ports at the next start.
             let is_stopping = std::mem::take(&mut self.has_members)
                 && matches!(child.try_wait(), Ok(None))
                 && run(Command::new("kill").args(["-INT", &child.id().to_string()])).is_ok();
             if !is_stopping {
-                // A process that has already ended is as good.
+                // An error means that the process has already exited.
                 let _gone = child.kill();
             }
             let _reaped = child.wait();
         }
     }
 
-    /// The last lines of the log.
+    /// Returns the last lines of the server's log.
     pub fn log_tail(&self, lines: usize) -> String {
         let text = fs::read(self.log_path()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -256,8 +257,8 @@ impl Target {
         self.home.join("server.log")
     }
 
-    /// A program of PostgreSQL's server, run by nobody if we are root. `prlimit` and `setpriv`
-    /// exec, so that the process is the server's.
+    /// Returns a command for one of PostgreSQL's server programs, which runs as `nobody` if the tests run as root.
+    /// `prlimit` and `setpriv` exec, so the child process is the server itself.
     fn server(&self, name: &str) -> Command {
         let program = self.suite.bin().join(name);
         let mut command = Command::new("prlimit");
@@ -292,7 +293,7 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     Err(format!("{command:?} failed:\n{}", String::from_utf8_lossy(&output.stderr).trim_end()))
 }
 
-/// Makes a directory that every user may write to, as server and client may be two.
+/// Creates a world-writable directory, because the server and the client may run as different users.
 pub(crate) fn open_directory(path: &Path) -> Result<(), String> {
     use std::os::unix::fs::PermissionsExt;
     let explain = |error: std::io::Error| format!("{}: {error}", path.display());

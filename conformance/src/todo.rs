@@ -1,15 +1,14 @@
-//! What to build next: the errors that we give and PostgreSQL does not, counted.
+//! Builds `todo.txt`: the errors that Redoubt raises and PostgreSQL does not, by frequency.
 
 use crate::compare::{Compared, Expected};
 use crate::recording::Exchange;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-/// SQLSTATEs of errors that only follow from an earlier one: an object that could not be made, a
-/// transaction that has failed.
+/// The SQLSTATEs of errors that result from an earlier error, such as a missing object or an aborted transaction.
 const CONSEQUENCES: &[&str] = &["42P01", "42703", "42704", "3F000", "25P02", "34000", "26000", "3B001"];
 
-/// Counted error messages.
+/// Counts of the error messages that only Redoubt raises.
 #[derive(Default)]
 pub struct Todo {
     counts: BTreeMap<(String, String), Entry>,
@@ -23,7 +22,7 @@ struct Entry {
 }
 
 impl Todo {
-    /// Counts what went wrong in one file.
+    /// Counts the errors that only Redoubt raised in one file.
     pub fn add(&mut self, file: &str, expected: &[Expected], ours: &[Exchange], compared: &[Compared]) {
         for (expected, &compared) in expected.iter().zip(compared) {
             let Compared::Differs(at) = compared else { continue };
@@ -38,7 +37,7 @@ impl Todo {
         }
     }
 
-    /// The most frequent ones, with the files they are in.
+    /// Formats the most frequent errors, with the files in which they occur.
     pub fn list(&self, limit: usize) -> String {
         let (mut own, mut following): (Vec<_>, Vec<_>) =
             self.counts.iter().partition(|((code, _), _)| !CONSEQUENCES.contains(&code.as_str()));
@@ -68,7 +67,7 @@ impl Todo {
     }
 }
 
-/// A message with what stands in double quotes left out, so that equal ones count together.
+/// Masks the double-quoted parts of a message, so that messages that differ only in names are counted together.
 fn without_names(message: &str) -> String {
     let line = message.lines().next().unwrap_or_default();
     let parts = line.split('"').enumerate();

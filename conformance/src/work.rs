@@ -1,24 +1,25 @@
-//! Work as an oracle: the statements that read far more blocks here than in PostgreSQL, by `pg_stat_statements` of both.
+//! Finds the statements that read far more blocks in Redoubt than in PostgreSQL, according to each server's
+//! `pg_stat_statements`.
 
 use crate::target::Target;
 use std::collections::BTreeMap;
 
-/// What both servers have to be started with.
+/// The settings that both servers must be started with.
 pub const COUNTING_WORK: &[&str] = &[
     "shared_preload_libraries=pg_stat_statements",
     "pg_stat_statements.max=50000",
     "pg_stat_statements.track_utility=off",
 ];
 
-/// A statement is listed if a call of it reads so many times PostgreSQL's blocks,
+/// A statement is listed only if one call reads this many times as many blocks as in PostgreSQL.
 const FACTOR: f64 = 10.0;
-/// and at least so many.
+/// A statement is listed only if one call reads at least this many blocks.
 const MIN_BLOCKS: f64 = 300.0;
 
-/// Blocks of one call, by normalised text.
+/// The blocks read per call, by normalised statement text.
 type Blocks = BTreeMap<String, f64>;
 
-/// A report on what both servers have run since their start, worst first.
+/// Returns a report on the statements that both servers have run since their start, worst first.
 pub fn compare_work(ours: &Target, theirs: &Target) -> Result<String, String> {
     Ok(report(&blocks_of(ours)?, &blocks_of(theirs)?))
 }

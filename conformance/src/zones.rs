@@ -1,4 +1,5 @@
-//! A network namespace without a link to anything else, in which all packets between hosts pass a relay that delays them.
+//! Simulates availability zones in an isolated network namespace, in which all packets between hosts go through a relay
+//! that delays them.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
@@ -13,13 +14,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tappers::{Interface, Tun};
 
-/// Hosts 1 to 6 are the nodes', two to a zone. This one shares the zone of the first two.
+/// The writer's host number. Hosts 1 to 6 are the storage nodes, two per zone. The writer is in the same zone as the
+/// first two.
 const WRITER: u8 = 7;
-/// Half a round trip inside a zone, and between zones.
+/// The one-way delay within a zone, and between zones.
 const DELAYS: [Duration; 2] = [Duration::from_micros(100), Duration::from_micros(500)];
 const MTU: usize = 1500;
 
-/// The address of a host.
+/// Returns the IP address of a host.
 pub fn host(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 51, 100, number)
 }
@@ -28,10 +30,10 @@ fn zone_of(number: u8) -> u8 {
     number.wrapping_sub(1) / 2 % 3
 }
 
-/// What is asked of the relay, and what it counts.
+/// The relay's packet loss setting and its traffic counters.
 #[derive(Default)]
 pub struct Network {
-    /// The share of packets to drop.
+    /// The percentage of packets to drop.
     pub loss_percent: AtomicU64,
     bytes: [AtomicU64; 2],
 }
@@ -51,20 +53,20 @@ impl Network {
         std::thread::scope(|scope| scope.spawn(inside).join().expect("no panic"))
     }
 
-    /// Bytes inside zones, and between them.
+    /// Returns the bytes sent within zones and between zones.
     pub fn bytes(&self) -> [u64; 2] {
         self.bytes.each_ref().map(|bytes| bytes.load(Ordering::Relaxed))
     }
 
     fn relay(&self, tun: &Tun, is_done: impl Fn() -> bool) -> io::Result<()> {
         rustix::thread::set_current_timer_slack(NonZero::new(1))?;
-        // A network does not wait for a processor.
+        // Raise the relay's priority, because a real network does not wait for a CPU.
         rustix::process::nice(-20)?;
         let (mut queues, dice) = (<[VecDeque<(Instant, Vec<u8>)>; 2]>::default(), RandomState::new());
         let mut packet = [0; MTU];
         while !is_done() {
             while let Ok(length) = tun.recv(&mut packet) {
-                // The last bytes of an IPv4 header's two addresses.
+                // These are the last bytes of the source and destination addresses in the IPv4 header.
                 let path = usize::from(zone_of(packet[15]) != zone_of(packet[19]));
                 let position = self.bytes[path].fetch_add(length as u64, Ordering::Relaxed);
                 if dice.hash_one(position) % 100 >= self.loss_percent.load(Ordering::Relaxed) {
@@ -86,12 +88,13 @@ impl Network {
     }
 }
 
-/// All hosts' addresses are local. A rule before the local routes sends what processes say to them out through the relay.
+/// Creates and enters the namespace. All hosts' addresses are local, and a rule that precedes the local routes sends
+/// the traffic for them through the relay.
 fn enter_namespace() -> io::Result<Tun> {
     let name = format!("redoubt-zones-{}", std::process::id());
     ip(&format!("netns add {name}"))?;
     let namespace = File::open(format!("/run/netns/{name}"));
-    // Without a name it ends with its last process.
+    // Once it has no name, the namespace is removed when its last process exits.
     ip(&format!("netns delete {name}"))?;
     rustix::thread::move_into_link_name_space(namespace?.as_fd(), None)?;
     let mut tun = Tun::new_named(Interface::new("zones")?)?;

@@ -1,4 +1,5 @@
-//! Project rules that no compiler checks: layers, file lengths, stored names, and paths that documents name.
+//! Checks project rules that the compiler cannot: layering, file lengths, stored names, and paths mentioned in
+//! documents.
 
 #[path = "tidy/stored_names.rs"]
 mod stored_names;
@@ -8,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Each crate with the crates of ours it may import. A crate that is not listed fails the test, so
-/// that a new one states its place. (`docs` and `ARCHITECTURE.md` explain the order.)
+/// Each crate, with the workspace crates that it may import. An unlisted crate fails the test, so that every new crate
+/// declares its layer. (`docs` and `ARCHITECTURE.md` explain the order.)
 #[rustfmt::skip]
 const LAYERS: &[(&str, &[&str])] = &[
     ("page", &[]),
@@ -50,15 +51,15 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("bench", &["conformance"]),
 ];
 
-/// The modules of the binary, from the bottom. Each may import those before it.
+/// The modules of the binary, lowest layer first. Each may import those before it.
 const BINARY_LAYERS: &str =
     "error signals program progress import datadir instance backup cluster admin launch cli lib main";
 
-/// Longest source file.
+/// The maximum length of a source file.
 const MAX_LINES: usize = 600;
-/// Longest function, apart from those named in `conformance/long_functions.txt`.
+/// The maximum length of a function, except for those listed in `conformance/long_functions.txt`.
 const MAX_FUNCTION_LINES: usize = 80;
-/// How often code downcasts to the session. It may only fall.
+/// The maximum number of downcasts to the session in the code. This limit may only be lowered.
 const MAX_SESSION_DOWNCASTS: usize = 93;
 
 fn root() -> PathBuf {
@@ -89,7 +90,7 @@ fn metadata() -> Value {
     serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON")
 }
 
-/// Workspace packages with their normal (non-dev, non-build) dependencies.
+/// Returns the workspace packages with their normal (non-dev, non-build) dependencies.
 fn packages() -> BTreeMap<String, BTreeSet<String>> {
     let text = |value: &Value| value.as_str().expect("a string").to_string();
     metadata()["packages"]
@@ -114,7 +115,7 @@ fn imports_point_one_way() {
     let layers: BTreeMap<&str, &[&str]> = LAYERS.iter().copied().collect();
     let mut wrong = Vec::new();
     for (name, dependencies) in packages() {
-        // The binary joins everything; it may import whatever it starts.
+        // The binary ties everything together, so it may import any crate that it starts.
         if name == "redoubt" || name == "redoubt-server" {
             continue;
         }
@@ -139,7 +140,8 @@ fn imports_point_one_way() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The top-level modules that the code of a module, `depth` levels below the crate's root, names in its paths.
+/// Returns the top-level modules that a module's code refers to in paths. The module is `depth` levels below the crate
+/// root.
 fn modules_named(code: &str, depth: usize) -> BTreeSet<String> {
     let code = code.replace(&"super::".repeat(depth), "crate::");
     let word =
@@ -182,7 +184,7 @@ fn the_binary_is_in_layers() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The pure crates are `no_std`, so that no clock, socket or file can slip in.
+/// The pure crates are `no_std`, so that they cannot use a clock, a socket or a file.
 #[test]
 fn pure_crates_are_no_std() {
     for path in ["storage/page/src/lib.rs", "storage/protocol/src/lib.rs"] {
@@ -199,9 +201,9 @@ fn files_are_short_and_finished() {
         if lines > MAX_LINES {
             wrong.push(format!("{}: {lines} lines, more than {MAX_LINES}", path.display()));
         }
-        // Examples are measurements, which may run for a stretch of time.
+        // Examples are benchmarks, which may sleep in order to run for a given time.
         let measures = path.components().any(|part| part.as_os_str() == "examples");
-        // Spelt in two halves so that this file does not find itself.
+        // Each pattern is written in two halves, so that this file does not match itself.
         for banned in [
             concat!("todo", "!("),
             concat!("unimplemented", "!("),
@@ -221,7 +223,8 @@ fn files_are_short_and_finished() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The functions of a formatted file: name, first line, length. One ends at its own indentation.
+/// Returns the name, first line and length of each function in a formatted file. A function ends at the closing line
+/// with the same indentation.
 fn functions(text: &str) -> Vec<(&str, usize, usize)> {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |line: &str| line.len() - line.trim_start().len();
@@ -256,8 +259,9 @@ fn functions_fit_a_screen() {
     assert!(long.is_empty(), "longer than {MAX_FUNCTION_LINES} lines: {long:#?}");
 }
 
-/// Every path that a document writes in backquotes or links to exists: from the document's directory or one above it,
-/// or as the end of a path below it. Words in capitals stand for any name.
+/// Checks that every path which a document puts in backticks or links to exists. A path may be relative to the
+/// document's directory or an ancestor, or be a suffix of a path below that directory. Words in capitals match any
+/// name.
 #[test]
 fn documents_name_paths_that_exist() {
     let (files, mut missing) = (tracked("*"), Vec::new());
@@ -311,7 +315,7 @@ fn hard_subsystems_have_a_readme() {
     }
 }
 
-/// Dependencies with their features, as one selection of packages builds them.
+/// Returns the dependencies and their features, as built for one selection of packages.
 fn built_with(selection: &str) -> BTreeMap<String, String> {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--prefix", "none", "--format", "{p}|{f}", selection])
@@ -324,8 +328,8 @@ fn built_with(selection: &str) -> BTreeMap<String, String> {
     lines.filter_map(|line| line.split_once('|')).map(|(name, on)| (name.into(), on.into())).collect()
 }
 
-/// A dependency that tests need with another feature than the server would be built twice, and all that stand on it:
-/// minutes for whoever types `make try` after `make test`.
+/// If tests need a dependency with different features than the server does, it is built twice, along with everything
+/// that depends on it. That adds minutes to `make try` after `make test`.
 #[test]
 fn run_and_test_build_the_same_dependencies() {
     let (server, all) = (built_with("--package=redoubt"), built_with("--workspace"));
@@ -355,7 +359,7 @@ fn has_doctest(text: &str) -> bool {
     languages.any(|language| !["text", "sql", "sh"].contains(&language))
 }
 
-/// `make test` has no pass for them.
+/// Doctests are banned because `make test` does not run them.
 #[test]
 fn there_are_no_doctests() {
     assert!(has_doctest("/// ```\n/// ```") && !has_doctest("//! ```text\n//! ```"));
@@ -363,7 +367,8 @@ fn there_are_no_doctests() {
     assert!(found.is_empty(), "mark the block as text, or make it a unit test: {found:?}");
 }
 
-/// Every target of the workspace: its package's name, cargo's description, and its first file within the checkout.
+/// Returns every target in the workspace: its package name, cargo's metadata for it, and its root file relative to the
+/// repository.
 fn targets() -> Vec<(String, Value, PathBuf)> {
     let (metadata, mut targets) = (metadata(), Vec::new());
     let text = |value: &Value| value.as_str().expect("a string").to_string();
@@ -389,7 +394,7 @@ fn no_test_is_in_a_target_whose_tests_are_off() {
     }
 }
 
-/// Otherwise a test that is renamed would enter or leave the gate unnoticed.
+/// Without this check, a renamed test would silently enter or leave the set that `make test` runs.
 #[test]
 fn long_tests_are_integration_tests_that_exist() {
     let (targets, mut main) = (targets(), PathBuf::new());
@@ -412,11 +417,11 @@ fn long_tests_are_integration_tests_that_exist() {
     }
 }
 
-/// A definition from before its lock may name storage that has been replaced.
+/// A table definition that was read before the table was locked may refer to storage that has since been replaced.
 #[test]
 fn heaps_are_opened_in_one_place() {
-    // System catalogs keep their storage, and a reader's part of a query runs under its leader's locks.
-    // A new writer recovers sequences by their storage, before any session changes one.
+    // These files are exempt. System catalogs never change their storage, and a reader's part of a query runs under its
+    // leader's locks. A new writer recovers sequences by their storage, before any session can change one.
     const ALLOWED: [&str; 4] = [
         "engine/catalog/src/pages.rs",
         "engine/columnar/src/distributed/codec.rs",
@@ -435,7 +440,7 @@ fn heaps_are_opened_in_one_place() {
     );
 }
 
-/// Only a `RunningStatement` registers its tables and finishes its work.
+/// Plans must run through a `RunningStatement`, because only it registers their tables and finishes their work.
 #[test]
 fn plans_are_run_in_one_place() {
     const ALLOWED: [&str; 2] =
@@ -449,7 +454,7 @@ fn plans_are_run_in_one_place() {
     );
 }
 
-/// In the planner a negative attribute number need not be a system column.
+/// In the planner, a negative attribute number is not necessarily a system column.
 #[test]
 fn the_planner_asks_an_attribute_for_its_kind() {
     let compares = |path: &PathBuf| ["attno < 0", "attno >= 0"].iter().any(|form| read(path).contains(form));
@@ -457,7 +462,7 @@ fn the_planner_asks_an_attribute_for_its_kind() {
     assert!(found.is_empty(), "match on AttributeKind: {found:?}");
 }
 
-/// Private answers to these questions have drifted apart, and given wrong results.
+/// Duplicate implementations of these checks have diverged in the past, and caused wrong results.
 #[test]
 fn questions_about_functions_and_errors_have_one_answer() {
     const FUNCTIONS: &str = "engine/catalog/src/function_properties.rs";

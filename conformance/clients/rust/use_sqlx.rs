@@ -1,4 +1,4 @@
-//! sqlx: a pool, arrays, transactions, notifications, and what its macros ask of a query.
+//! Client test for sqlx: a pool, arrays, transactions, notifications, and the query descriptions that its macros need.
 
 use sqlx::Executor;
 use sqlx::postgres::{PgConnectOptions, PgListener, PgPool};
@@ -13,7 +13,7 @@ async fn main() -> sqlx::Result<()> {
     assert_eq!(transaction.execute("DELETE FROM item").await?.rows_affected(), 3);
     transaction.rollback().await?;
 
-    // Which columns may be NULL is read from the catalogs. For outer joins, see the README.
+    // sqlx reads the nullability of columns from the catalogs. For outer joins, see the README.
     let join = "SELECT a.id, a.name, b.id FROM item a JOIN item b ON b.id = a.parent";
     assert_eq!(db.describe(join).await?.nullable, [Some(false), Some(true), Some(false)]);
 

@@ -1,4 +1,4 @@
-//! tokio-postgres: binary COPY, pipelining, portals, savepoints, introspection of types.
+//! Client test for tokio-postgres: binary COPY, pipelining, portals, savepoints and type introspection.
 
 use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::error::SqlState;

@@ -1,13 +1,15 @@
-//! `make conformance`: PostgreSQL's own suites, unmodified, over the wire, with an honest score.
+//! `make conformance`: runs PostgreSQL's own test suites, unmodified, against Redoubt and reports a score.
 //!
-//! Without arguments everything is run and `score.json`, `score.svg` and `todo.txt` are written.
-//! With names of files, only these are run (after the schedule's first, which makes the tables that
-//! the others read) and every difference is shown. `--accept` writes the lists in `passing/`.
-//! `--executor=datafusion` asks every query of these files in both executors and compares the answers.
-//! `--core` runs the regression and isolation suites alone.
-//! `--contrib` runs the suites of PL/pgSQL and the other extensions alone, or of the named ones.
-//! `--postgis` runs PostGIS's suite alone, or the named files of it.
-//! `--work` runs the suite on both servers, and lists the statements that read ten times PostgreSQL's blocks.
+//! Without arguments, runs everything and writes `score.json`, `score.svg` and `todo.txt`. With file names, runs only
+//! those files (after the first file of the schedule, which creates the shared tables) and prints every difference.
+//!
+//! - `--accept` rewrites the lists in `passing/`.
+//! - `--executor=datafusion` runs every query of the files in both executors and compares the results.
+//! - `--core` runs only the regression and isolation suites.
+//! - `--contrib` runs only the suites of PL/pgSQL and the other extensions, or of the named extensions.
+//! - `--postgis` runs only PostGIS's suite, or the named files of it.
+//! - `--work` runs the suite on both servers and lists the statements that read ten times as many blocks as in
+//!   PostgreSQL.
 
 use redoubt_conformance::{
     BothExecutors, COUNTING_WORK, Compared, Contrib, Difference, Expected, FileRun, PostgisSuite, Reference,
@@ -18,14 +20,14 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-/// Compares the executors.
+/// The option that compares the row executor with DataFusion.
 const BOTH: &str = "--executor=datafusion";
-/// Runs the extensions' suites.
+/// The option that runs the extensions' suites.
 const CONTRIB: &str = "--contrib";
 const CORE: &str = "--core";
 const POSTGIS: &str = "--postgis";
 const WORK: &str = "--work";
-/// How many reasons for not running in DataFusion are shown.
+/// The maximum number of reasons listed for queries that could not run in DataFusion.
 const REASONS: usize = 60;
 
 fn main() -> ExitCode {
@@ -60,10 +62,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// One line that is written over on a terminal and written once elsewhere.
+/// Prints a progress line to standard error. On a terminal it overwrites the previous one.
 fn progress(text: &str) {
     let mut out = std::io::stderr();
-    // Progress that cannot be shown is not worth failing for.
+    // A failure to print progress is ignored.
     let _shown = if out.is_terminal() { write!(out, "\r\x1b[K{text}") } else { writeln!(out, "{text}") };
     let _flushed = out.flush();
 }
@@ -78,7 +80,7 @@ fn start(suite: &Suite, home: &Path, name: &str, database: &str) -> Result<Run, 
     Run::start(suite, target.strict(), home.join(format!("{name}-output")), database)
 }
 
-/// What is judged: the checkout's commit, unless `REDOUBT_COMMIT` says what the binary was built from.
+/// Returns the commit under test: `REDOUBT_COMMIT` if it is set, and otherwise the commit of the checkout.
 fn commit() -> String {
     if let Ok(named) = std::env::var("REDOUBT_COMMIT") {
         return named;
@@ -147,7 +149,7 @@ fn run_schedule(suite: &Suite, mut run: Run) -> Result<Vec<FileRun>, String> {
     Ok(files)
 }
 
-/// How many files pass on a server with the default settings.
+/// Returns the number of files that pass on a server with the default settings.
 fn passed_without_strict(suite: &Suite, home: &Path, reference: &Reference) -> Result<usize, String> {
     let target = Target::redoubt(suite, redoubt_binary(), home.join("lenient"), unused_port());
     let mut passed = 0;
@@ -160,13 +162,13 @@ fn passed_without_strict(suite: &Suite, home: &Path, reference: &Reference) -> R
     Ok(passed)
 }
 
-/// What the server was asked last: what it died or hung of.
+/// Returns the last statement sent to the server, which is the one that caused a crash or hang.
 fn last_statement(file: &FileRun) -> String {
     file.exchanges.last().map(|exchange| exchange.statement.trim().to_string()).unwrap_or_default()
 }
 
-/// The lists the ratchet holds: what passes now. The first of the schedule is run for its tables
-/// whether it passes or not.
+/// Writes the files and specs that pass now to the lists that the ratchet test enforces. The first file of the schedule
+/// always runs, whether it passes or not, because it creates the shared tables.
 fn accept_passing(suite: &Suite, score: &Score) -> Result<(), String> {
     let list = |names: Vec<&str>| names.into_iter().map(|name| format!("{name}\n")).collect::<String>();
     let files = score.files.iter().filter(|file| file.passed).map(|file| file.name.as_str()).collect();
@@ -175,7 +177,7 @@ fn accept_passing(suite: &Suite, score: &Score) -> Result<(), String> {
     write(suite, "passing/specs", &list(specs))
 }
 
-/// Runs the named files and specs, and shows how each answer differs.
+/// Runs the named files and specs, and prints each difference from PostgreSQL's output.
 fn some(names: &[String]) -> Result<(), String> {
     let suite = Suite::fetch()?;
     let (scheduled, known) = (suite.files()?, suite.specs()?);
@@ -224,7 +226,7 @@ fn some(names: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Each statement whose answer differs, with its file and the kind of difference.
+/// Formats each statement whose result differs, with its file and the kind of difference.
 fn differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) -> String {
     let describe = |(expected, compared): (&Expected, &Compared)| {
         let (name, theirs) = (&file.name, &expected.first);
@@ -242,7 +244,7 @@ fn differences(file: &FileRun, expected: &[Expected], compared: &[Compared]) -> 
     expected.iter().zip(compared).map(describe).collect()
 }
 
-/// Runs the suites of all extensions; or of the named ones, and shows how each answer differs.
+/// Runs the suites of all extensions. If extensions are named, runs only their suites and prints each difference.
 fn contrib(names: &[String], accept: bool) -> Result<(), String> {
     let suite = Suite::fetch()?;
     let mut all = Contrib::all(&suite)?;
@@ -279,7 +281,7 @@ fn contrib(names: &[String], accept: bool) -> Result<(), String> {
     if accept && names.is_empty() { write(&suite, "passing/contrib", &passing) } else { Ok(()) }
 }
 
-/// Scores PostGIS's suite; or runs the named files, and shows the lines that differ.
+/// Runs and scores PostGIS's suite. If files are named, runs only those and prints the lines that differ.
 fn postgis(names: &[String], accept: bool) -> Result<(), String> {
     let suite = PostgisSuite::start()?;
     let files = if names.is_empty() { suite.files()? } else { names.to_vec() };
@@ -307,7 +309,7 @@ fn postgis(names: &[String], accept: bool) -> Result<(), String> {
         .map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Asks the queries of the named files, or of all, in both executors.
+/// Runs the queries of the named files, or of all files, in both executors and compares the results.
 fn in_both_executors(names: &[String]) -> Result<(), String> {
     let suite = Suite::fetch()?;
     let scheduled = suite.files()?;
@@ -324,7 +326,7 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
         Ok(port)
     })?;
     let both = both.ok_or("the proxy was not started")?;
-    // The schedule's first makes the tables that the others read.
+    // The first file of the schedule creates the tables that the others read.
     let is_wanted = |(at, name): &(usize, &String)| names.is_empty() || *at == 0 || names.contains(name);
     let files: Vec<&String> = scheduled.iter().enumerate().filter(is_wanted).map(|(_, name)| name).collect();
     let (mut shown, mut fallen) = (0, Vec::new());
@@ -351,7 +353,7 @@ fn in_both_executors(names: &[String]) -> Result<(), String> {
     }
 }
 
-/// Lines of PostgreSQL's answer that ours lacks (`-`) and the other way round (`+`).
+/// Returns a diff of two outputs: `-` marks PostgreSQL's lines and `+` marks Redoubt's.
 fn differing(theirs: &str, ours: &str) -> String {
     let (theirs, ours): (Vec<&str>, Vec<&str>) = (theirs.lines().collect(), ours.lines().collect());
     let same_start = theirs.iter().zip(&ours).take_while(|(a, b)| a == b).count();
@@ -368,7 +370,7 @@ fn differing(theirs: &str, ours: &str) -> String {
     part('-', &theirs) + &part('+', &ours)
 }
 
-/// Runs the suite on both servers, and compares the blocks that they read.
+/// Runs the suite on both servers, and compares the numbers of blocks that they read.
 fn work() -> Result<(), String> {
     let home = scratch_dir("work");
     let suite = readable_copy(&Suite::fetch()?, &home)?;

@@ -1,14 +1,18 @@
-//! `make differential`: random work for Redoubt and for PostgreSQL, which have to give the same answers.
+//! `make differential`: runs random workloads on Redoubt and on PostgreSQL, which must return the same results.
 //!
-//! `--only a,b` chooses generators. `--seeds a..b` and `--queries n` say how much each does, and `--minutes n` lets each
-//! go on to further seeds for that long. Every seed gets new servers. Every difference is printed with its statements
-//! and fails the run. `--executor datafusion` also asks each query in both of Redoubt's executors.
-//! `--set name=value`, which may be repeated, starts Redoubt with a setting.
-//! `--switchovers n` runs every seed on a cluster that switches over once in about n requests.
-//! `--replay file` plays and shortens a script that `migrations`, `protocol`, `routines` or `row_locks` has printed.
+//! Every seed gets new servers. Every difference is printed with its statements and fails the run.
 //!
-//! On version 15, every third seed starts Redoubt on a directory of an earlier release. With `--directory file.tar.zst`,
-//! every seed starts on that one. Otherwise the seeds 1, 4, 7 and so on also ask a reader and a standby.
+//! - `--only a,b` selects generators.
+//! - `--seeds a..b` and `--queries n` set how much each generator runs. `--minutes n` lets each continue with further
+//!   seeds for that long.
+//! - `--executor datafusion` also runs each query in both of Redoubt's executors.
+//! - `--set name=value`, which may be repeated, starts Redoubt with a setting.
+//! - `--switchovers n` runs every seed on a cluster that switches over about once in n requests.
+//! - `--replay file` replays and minimizes a script printed by `migrations`, `protocol`, `routines` or `row_locks`.
+//!
+//! On version 15, every third seed starts Redoubt on a data directory from an earlier release. With `--directory
+//! file.tar.zst`, every seed starts on that directory. Otherwise the seeds 1, 4, 7 and so on also query a reader and a
+//! standby.
 
 use redoubt_conformance::generators::{
     self, Generator, OLD_DIRECTORIES, OUR_SETTINGS, ReplicaPorts, Servers,
@@ -24,7 +28,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// How many reasons for not running in DataFusion are shown.
+/// The maximum number of reasons listed for queries that could not run in DataFusion.
 const REASONS: usize = 20;
 
 struct Options {
@@ -40,11 +44,11 @@ struct Options {
     switchover_interval: Option<usize>,
 }
 
-/// What Redoubt starts as.
+/// The configuration in which Redoubt is started for a seed.
 enum Layout {
     New,
     WithReplicas,
-    /// On this packed directory.
+    /// Starts on this archived data directory from an earlier release.
     Old(PathBuf),
     WithSwitchovers {
         seed: u64,
@@ -52,7 +56,7 @@ enum Layout {
     },
 }
 
-/// What runs beside Redoubt.
+/// The standby and the switchover proxy, if they were started along with Redoubt.
 #[derive(Default)]
 struct Started {
     standby: Option<(Target, ReplicaPorts)>,
@@ -60,7 +64,7 @@ struct Started {
 }
 
 impl Options {
-    /// The layout that the options ask for, if any.
+    /// Returns the deployment that the options require, if any.
     fn layout(&self, seed: u64) -> Option<Layout> {
         let switching = self.switchover_interval.map(|interval| Layout::WithSwitchovers { seed, interval });
         switching.or_else(|| self.directory.clone().map(Layout::Old))
@@ -183,7 +187,8 @@ fn run(options: &Options) -> Result<bool, String> {
     Ok(clean)
 }
 
-/// With the verifier, index scans recheck rows that they otherwise trust, so some seeds go without.
+/// Returns Redoubt's settings for a seed. With the plan verifier on, index scans recheck rows that they otherwise
+/// trust, so some seeds turn it off.
 fn settings_of(seed: u64) -> &'static [&'static str] {
     if seed % 4 == 1 { &["redoubt.verify_plans=off"] } else { &[] }
 }

@@ -1,7 +1,7 @@
-//! `make sqlsmith`: random queries, asked of PostgreSQL and Redoubt; three seeds unless others are named.
+//! `make sqlsmith`: runs random queries on PostgreSQL and Redoubt, with three default seeds unless others are given.
 //!
-//! `sqlsmith [--queries=5000] [SEED...]` fails when Redoubt crashes, hangs, gives an internal error, or runs less than
-//! half of what PostgreSQL runs. All seeds together are in `sqlsmith.json`.
+//! `sqlsmith [--queries=5000] [SEED...]` fails if Redoubt crashes, hangs, reports an internal error, or runs fewer than
+//! half of the queries that PostgreSQL runs. The totals of all seeds are written to `sqlsmith.json`.
 
 use redoubt_conformance::{Smith, SmithScore, Suite};
 use std::process::ExitCode;

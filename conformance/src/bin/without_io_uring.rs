@@ -1,5 +1,5 @@
-//! Runs a program to which the kernel refuses io_uring, as the default profiles of container runtimes do:
-//! `without_io_uring PROGRAM ARGUMENT...`. The program takes this process's place and keeps its number.
+//! Runs a program with io_uring blocked by seccomp, as in the default profiles of container runtimes: `without_io_uring
+//! PROGRAM ARGUMENT...`. The program replaces this process and keeps its PID.
 
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, apply_filter};
 use std::collections::BTreeMap;
@@ -7,7 +7,8 @@ use std::env::consts::ARCH;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-/// `io_uring_setup`, `io_uring_enter` and `io_uring_register`, the same numbers on every architecture.
+/// The system call numbers of `io_uring_setup`, `io_uring_enter` and `io_uring_register`, which are the same on every
+/// architecture.
 const IO_URING_CALLS: [i64; 3] = [425, 426, 427];
 const EPERM: u32 = 1;
 

@@ -1,29 +1,30 @@
-//! What a server answers to one query, and when two answers are the same.
+//! A server's result for one query, and the rules for comparing two results.
 
 use super::statement::Order;
 use crate::messages::{Message, error_fields};
 use std::cmp::Ordering;
 
-/// How far apart floats may lie, relative to the larger: sums of them depend on the order of their terms.
+/// The allowed difference between two floats, relative to the larger one. Float sums depend on the order of their
+/// terms.
 const FLOAT_TOLERANCE: f64 = 1e-12;
 /// `pg_type.oid` of `float4` and `float8`.
 const FLOATS: [u32; 2] = [700, 701];
 
 type Row = Vec<Option<String>>;
 
-/// An answer to one simple query.
+/// The result of one simple query.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answer {
-    /// Names and types of columns.
+    /// The names and type OIDs of the columns.
     columns: Vec<(String, u32)>,
     rows: Vec<Row>,
     tag: String,
-    /// SQLSTATE and message.
+    /// The SQLSTATE and message, if the query failed.
     pub error: Option<(String, String)>,
 }
 
 impl Answer {
-    /// Takes one message in.
+    /// Adds one server message to the result. Returns `None` if the message is malformed.
     pub(super) fn take(&mut self, message: &Message<'_>) -> Option<()> {
         match message.kind {
             b'T' => self.columns = columns(message.body)?,
@@ -40,7 +41,7 @@ impl Answer {
         Some(())
     }
 
-    /// Whether two answers are the same, but for what the order leaves open.
+    /// Whether two results are equal, ignoring any row order that the query does not specify.
     pub(super) fn agrees_with(&self, other: &Answer, order: &Order) -> bool {
         if self.error.is_some() || other.error.is_some() {
             return self.error == other.error;
@@ -69,7 +70,7 @@ impl Answer {
         self.columns.get(column).is_some_and(|(_, type_oid)| FLOATS.contains(type_oid))
     }
 
-    /// The one column of this name, or number from 1.
+    /// Returns the index of the column with this unique name or this 1-based number.
     fn column_named(&self, name: &str) -> Option<usize> {
         if let Ok(number) = name.parse::<usize>() {
             return number.checked_sub(1).filter(|at| *at < self.columns.len());
@@ -87,7 +88,7 @@ impl Answer {
         a == b || (self.is_float(column) && is_near(a.as_deref(), b.as_deref()))
     }
 
-    /// By the columns that must be equal first, so that floats that differ a little meet their like.
+    /// Orders two rows by their non-float columns first, so that rows with slightly different floats still pair up.
     fn compare(&self, a: &Row, b: &Row) -> Ordering {
         let exact = |row: &Row| -> Vec<Option<String>> {
             row.iter()
@@ -106,7 +107,7 @@ impl Answer {
         })
     }
 
-    /// As a person reads it.
+    /// Formats the result for a report.
     pub(super) fn shown(&self) -> String {
         const ROWS: usize = 12;
         if let Some((state, message)) = &self.error {
@@ -129,7 +130,7 @@ fn is_near(a: Option<&str>, b: Option<&str>) -> bool {
     a == b || (finite && (a - b).abs() <= FLOAT_TOLERANCE * a.abs().max(b.abs()))
 }
 
-/// RowDescription: name, table, attribute, type, length, modifier, format.
+/// Parses a RowDescription. Each column has a name, table, attribute, type, length, modifier and format.
 fn columns(body: &[u8]) -> Option<Vec<(String, u32)>> {
     let (count, mut rest) = (u16::from_be_bytes(body.get(..2)?.try_into().ok()?), body.get(2..)?);
     let mut columns = Vec::with_capacity(usize::from(count));
@@ -143,7 +144,7 @@ fn columns(body: &[u8]) -> Option<Vec<(String, u32)>> {
     Some(columns)
 }
 
-/// DataRow: cells with their lengths, -1 for NULL.
+/// Parses a DataRow. Each value is preceded by its length, which is -1 for NULL.
 fn row(body: &[u8]) -> Option<Row> {
     let (count, mut rest) = (u16::from_be_bytes(body.get(..2)?.try_into().ok()?), body.get(2..)?);
     let mut row = Vec::with_capacity(usize::from(count));
@@ -210,7 +211,7 @@ mod tests {
         check(rows, &[&["x", "2"], &["x", "1"], &["y", "3"]], "2", false);
         check(rows, &[&["y", "3"], &["x", "1"], &["x", "2"]], "a", false);
         check(rows, &[&["x", "1"], &["x", "1"], &["y", "3"]], "a", false);
-        // No column of the answer: the rows come as they are.
+        // The sort key is not a column of the result, so the rows must be in exactly the same order.
         check(rows, &[&["x", "2"], &["x", "1"], &["y", "3"]], "c", false);
     }
 }

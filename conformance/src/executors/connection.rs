@@ -1,4 +1,4 @@
-//! One connection through the proxy: requests are forwarded one at a time, queries after they were asked in both
+//! One connection through the proxy. Requests are forwarded one at a time, and each query is first run in both
 //! executors.
 
 use super::answer::Answer;
@@ -8,12 +8,12 @@ use crate::messages::{Message, complete, startup_length};
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
-/// The protocol number of a CancelRequest, which has no answer.
+/// The protocol number of a CancelRequest, which gets no response.
 const CANCEL: u32 = 80_877_102;
-/// What the proxy's own savepoint is called.
+/// The name of the proxy's own savepoint.
 const SAVEPOINT: &str = "both_executors";
 
-/// A stream of messages from one side.
+/// The buffered messages from one side of the connection: the client or the server.
 struct Side {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -36,7 +36,7 @@ impl Side {
         }
     }
 
-    /// Takes the startup packet, which has no type byte.
+    /// Reads the startup packet, which has no type byte.
     fn startup(&mut self) -> Result<Vec<u8>> {
         loop {
             if let Some(length) = startup_length(&self.buffer) {
@@ -46,7 +46,7 @@ impl Side {
         }
     }
 
-    /// Takes the next message, header included.
+    /// Reads the next message, including its header.
     fn message(&mut self) -> Result<Vec<u8>> {
         loop {
             if let Some(header) = self.buffer.get(..5) {
@@ -60,7 +60,7 @@ impl Side {
     }
 }
 
-/// Where a connection's transaction stands, by the last ReadyForQuery.
+/// A proxied connection. `state` is the transaction status of the last ReadyForQuery.
 struct Connection<'a> {
     shared: &'a Shared,
     client: Side,
@@ -68,7 +68,7 @@ struct Connection<'a> {
     state: u8,
 }
 
-/// Serves one client to its end.
+/// Serves one client until it disconnects.
 pub(super) fn serve(shared: &Shared, client: TcpStream) -> Result<()> {
     let server = TcpStream::connect((Ipv4Addr::LOCALHOST, shared.upstream_port))?;
     let mut connection =
@@ -79,7 +79,7 @@ pub(super) fn serve(shared: &Shared, client: TcpStream) -> Result<()> {
         return Ok(());
     }
     connection.relay()?;
-    // A server without the setting would take any value for it, and answer twice with one executor.
+    // A server without this setting would accept any value for it, and run the query twice in the same executor.
     if connection.ask("SET redoubt.executor = neither")?.error.is_none() {
         return Err(Error::other("the server does not know redoubt.executor"));
     }
@@ -89,8 +89,8 @@ pub(super) fn serve(shared: &Shared, client: TcpStream) -> Result<()> {
             connection.compare(&message)?;
         }
         connection.server.stream.write_all(&message)?;
-        // A simple query, a Sync and a function call are answered to their ReadyForQuery; what
-        // comes before a Sync is answered with it.
+        // The response to a simple query, a Sync or a function call is relayed up to its ReadyForQuery. Responses to
+        // the messages before a Sync are relayed with the Sync's.
         if matches!(message[0], b'Q' | b'S' | b'F') {
             connection.relay()?;
         }
@@ -98,7 +98,7 @@ pub(super) fn serve(shared: &Shared, client: TcpStream) -> Result<()> {
 }
 
 impl Connection<'_> {
-    /// Passes the server's messages on until it is ready again, and the client's data where it asks for them.
+    /// Relays the server's messages up to ReadyForQuery, and the client's COPY data when the server requests it.
     fn relay(&mut self) -> Result<()> {
         loop {
             let message = self.server.message()?;
@@ -120,7 +120,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Asks a query in both executors, if it is one and can be asked.
+    /// Runs the message in both executors and records the outcome, if it is a query.
     fn compare(&mut self, message: &[u8]) -> Result<()> {
         let text = String::from_utf8_lossy(&message[5..]);
         let text = text.trim_end_matches('\0').trim();
@@ -173,7 +173,7 @@ impl Connection<'_> {
         Ok(found)
     }
 
-    /// A statement of the proxy's own, which must succeed.
+    /// Runs one of the proxy's own statements, which must succeed.
     fn command(&mut self, sql: &str) -> Result<()> {
         match self.ask(sql)?.error {
             None => Ok(()),
@@ -181,7 +181,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Asks the server something that the client does not hear of.
+    /// Runs a query on the server without relaying its result to the client.
     fn ask(&mut self, sql: &str) -> Result<Answer> {
         let length = u32::try_from(sql.len() + 5).map_err(Error::other)?;
         let mut request = vec![b'Q'];
@@ -199,7 +199,8 @@ impl Connection<'_> {
             }
             match bytes[0] {
                 b'Z' => return Ok(answer),
-                // Notifications and changed settings are told once, whoever's statement they come with.
+                // The server sends notifications and changed settings only once, so they are relayed even during the
+                // proxy's statements.
                 b'A' | b'S' => self.client.stream.write_all(&bytes)?,
                 _ => {}
             }

@@ -1,12 +1,12 @@
-//! As much of SQL's text as it takes to tell a query from other statements.
+//! A minimal SQL tokenizer: just enough to distinguish queries from other statements.
 
-/// The words and marks of a statement outside of quotes and comments, with how deep in parentheses they stand.
+/// An iterator over a statement's words and punctuation outside quotes and comments, with their depth in parentheses.
 struct Tokens<'a> {
     rest: &'a str,
     depth: usize,
 }
 
-/// A word (in lower case) or a single mark.
+/// A word (in lower case) or a single punctuation character, with its depth in parentheses.
 type Token = (String, usize);
 
 impl<'a> Tokens<'a> {
@@ -14,12 +14,12 @@ impl<'a> Tokens<'a> {
         Tokens { rest: text, depth: 0 }
     }
 
-    /// Drops up to and with the end mark.
+    /// Skips up to and including the next occurrence of `end`.
     fn skip_past(&mut self, end: &str) {
         self.rest = self.rest.find(end).map_or("", |at| &self.rest[at + end.len()..]);
     }
 
-    /// Drops a block comment, those nested in it included.
+    /// Skips a block comment, including the comments nested in it.
     fn skip_comment(&mut self) {
         let mut level = 0;
         while !self.rest.is_empty() {
@@ -36,7 +36,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Drops a quoted text whose opening quote is already dropped.
+    /// Skips the rest of a quoted string whose opening quote has been consumed.
     fn skip_quoted(&mut self, quote: char, escapes: bool) {
         let mut chars = self.rest.char_indices().peekable();
         while let Some((at, char)) = chars.next() {
@@ -54,7 +54,7 @@ impl<'a> Tokens<'a> {
         self.rest = "";
     }
 
-    /// The tag of a dollar-quoted text that begins here, both dollars included.
+    /// Returns the tag of the dollar-quoted string that starts here, including both dollar signs.
     fn dollar_tag(&self) -> Option<&'a str> {
         let end = self.rest[1..].find('$')? + 2;
         let tag = &self.rest[..end];
@@ -112,7 +112,7 @@ impl Iterator for Tokens<'_> {
     }
 }
 
-/// Whether a message's text begins as a query does.
+/// Whether the text starts with a query keyword.
 pub(super) fn is_query(text: &str) -> bool {
     let first = Tokens::of(text).find(|(token, _)| token != "(");
     first.is_some_and(|(token, _)| ["select", "values", "with", "table"].contains(&token.as_str()))
@@ -124,23 +124,24 @@ pub(super) fn has_many(text: &str) -> bool {
     tokens.any(|(token, _)| token != ";")
 }
 
-/// Whether a query has a FROM of its own, or is TABLE.
+/// Whether the query has a top-level FROM clause, or is a TABLE command.
 pub(super) fn has_from(text: &str) -> bool {
     Tokens::of(text).any(|(token, depth)| depth == 0 && ["from", "table"].contains(&token.as_str()))
 }
 
-/// In which order the rows of a query's result have to come.
+/// The order in which a query's result rows must be returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Order {
-    /// In any.
+    /// The rows may be in any order.
     Any,
-    /// By these columns of the result, by name or number. Rows that are equal in them may come in any order.
+    /// The rows are sorted by these result columns, given by name or number. Rows that are equal in them may be in any
+    /// order.
     By(Vec<String>),
-    /// By something else: as they are.
+    /// The rows are sorted by other expressions, so both results must have exactly the same order.
     Whole,
 }
 
-/// The order that a query asks for.
+/// Returns the order that a query's ORDER BY specifies.
 pub(super) fn order_of(text: &str) -> Order {
     let top: Vec<Token> = Tokens::of(text).collect();
     let is_order = |pair: &[Token]| pair[0] == ("order".into(), 0) && pair[1] == ("by".into(), 0);
@@ -157,9 +158,10 @@ pub(super) fn order_of(text: &str) -> Order {
     columns.map_or(Order::Whole, Order::By)
 }
 
-/// The query with the expressions of its ORDER BY as further columns, so that ties show. Nothing if it has no FROM.
+/// Returns the query with its ORDER BY expressions added as result columns, so that ties are visible. Returns `None` if
+/// it has no FROM.
 pub(super) fn with_keys_shown(text: &str) -> Option<String> {
-    // The words and marks outside parentheses, with where each ends.
+    // Collect the tokens outside parentheses, each with its end offset.
     let (mut tokens, mut top) = (Tokens::of(text), Vec::new());
     while let Some((token, depth)) = tokens.next() {
         top.extend((depth == 0).then(|| (token, text.len() - tokens.rest.len())));
@@ -185,7 +187,8 @@ pub(super) fn with_keys_shown(text: &str) -> Option<String> {
     Some(format!("{}{columns}{rest}{}", &text[..from], &text[copied..]))
 }
 
-/// The column that a key of ORDER BY names, if it is no more than that, or whose window call it repeats.
+/// Returns the result column that an ORDER BY key refers to, if the key is just that column or repeats its window
+/// function call.
 fn column_of_key(key: &[&str], before: &[&str]) -> Option<String> {
     let end = key.iter().position(|token| ["asc", "desc", "nulls"].contains(token)).unwrap_or(key.len());
     let is_word = |word: &str| word.chars().all(|c| c.is_alphanumeric() || c == '_');

@@ -1,9 +1,10 @@
-//! Gives any table a past, alike on both servers: long values, columns that came and went, later indexes, policies,
-//! triggers and a subscriber.
+//! Ages a table in the same way on both servers, by adding TOASTed values, added and dropped columns, new indexes,
+//! policies, triggers and a subscriber.
 //!
-//! A step is a template of `steps.rs`, filled in from PostgreSQL's catalogs. The table's own columns keep their names and
-//! order, so a generator's statements stay valid unless they count on the number of columns. Steps run in sessions of their
-//! own, as migrations do. The first difference ends the seed, because the tables are no longer alike after it.
+//! Each step is a template from `steps.rs`, filled in from PostgreSQL's catalogs. The table's original columns keep
+//! their names and order, so a generator's statements stay valid unless they depend on the number of columns. Steps run
+//! in separate sessions, as migrations do. The first difference ends the seed, because the two servers' tables no
+//! longer match after it.
 
 pub(super) mod steps;
 mod subscriber;
@@ -18,33 +19,35 @@ use steps::{Effect, Kind};
 use subscriber::Subscriber;
 use table::Table;
 
-/// Reads and forgets the rows that the triggers of aged tables have seen.
+/// Returns and deletes the rows that the triggers of aged tables have logged.
 pub(super) const TRIGGER_LOG: &str = "DELETE FROM ageing.log RETURNING *";
 
-/// For a session of PostgreSQL, whose trigger functions otherwise fail once a field of their row has another type.
+/// Discards the cached plans of a PostgreSQL session, whose trigger functions otherwise fail after a column of their
+/// row changes its type.
 pub(super) const REPLAN: &str = "DISCARD PLANS";
 
-/// A server with a replication slot writes rows in another way, so most of the time it has none. These count steps.
+/// The schedule of subscriptions, in steps. A server with a replication slot writes rows differently, so most of the
+/// time there is no subscription.
 const FIRST_SUBSCRIPTION: usize = 20;
 const SUBSCRIPTION_LENGTH: usize = 40;
 const SUBSCRIPTION_PERIOD: usize = 120;
-/// How often a step is drawn until one fits the table.
+/// The maximum number of attempts to find a random step that applies to the table.
 const DRAWS: usize = 8;
 pub(super) const PROGRAM_LIMIT_EXCEEDED: &str = "54000";
 
 pub(super) struct Ageing {
     pub both: SideBySide,
     pub dice: Dice,
-    /// Each as often as its weight says.
+    /// The kinds of steps to choose from, each repeated as often as its weight.
     kinds: Vec<&'static Kind>,
-    /// How many steps PostgreSQL was given.
+    /// The number of steps sent to PostgreSQL so far.
     steps: usize,
     subscriber: Option<Subscriber>,
-    /// The step at which the next subscription begins, or the current one has begun.
+    /// The step at which the next subscription begins, or at which the current one began.
     subscription_step: usize,
 }
 
-/// One that PostgreSQL has run.
+/// An ageing step that has been run on PostgreSQL, with its response.
 struct Step {
     kind: &'static Kind,
     sql: String,
@@ -52,14 +55,15 @@ struct Step {
 }
 
 impl Ageing {
-    /// `further` are the kinds besides [`steps::HARMLESS`] that the generator's statements can bear.
+    /// Creates the ageing state. `extra_kinds` are the kinds of steps, in addition to [`steps::HARMLESS`], that the
+    /// generator's statements tolerate.
     pub(super) fn new(servers: &Servers, seed: u64, further: &[&'static Kind]) -> Result<Ageing, String> {
         let mut both = SideBySide::new(servers, include_str!("ageing/objects.sql"))?;
         both.execute("RESET statement_timeout; SET synchronous_commit = off; SET TimeZone = 'UTC'")?;
         let kinds = steps::HARMLESS.iter().chain(further.iter().copied());
         Ok(Ageing {
             both,
-            // The generator's own dice start from the seed itself.
+            // Use a different sequence from the generator's own RNG, which starts from the unmodified seed.
             dice: Dice::new(seed ^ (1 << 32)),
             kinds: kinds.flat_map(|kind| std::iter::repeat_n(kind, kind.weight)).collect(),
             steps: 0,
@@ -69,12 +73,14 @@ impl Ageing {
         })
     }
 
-    /// What to put after SET ROLE. The role `bound` may do what the tables' owner may, but policies apply to it.
+    /// Returns a random argument for SET ROLE. The role `bound` has the table owner's privileges, but is subject to
+    /// policies.
     pub(super) fn role(&mut self) -> &'static str {
         if self.dice.in_hundred(40) { "bound" } else { "NONE" }
     }
 
-    /// Takes so many steps on a table, updates some rows and compares all. No other session may be in a transaction.
+    /// Runs `steps` random steps on a table, updates some rows, and compares all rows. No other session may be in a
+    /// transaction.
     pub(super) fn age(&mut self, table: &str, steps: usize, tally: &mut Tally) -> Result<(), String> {
         if self.steps >= self.subscription_step + SUBSCRIPTION_LENGTH {
             self.unsubscribe(tally)?;
@@ -93,7 +99,7 @@ impl Ageing {
         self.compare_rows(table)
     }
 
-    /// Gives new tables a past.
+    /// Ages each of these newly created tables.
     pub(super) fn age_each(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         tables.iter().try_for_each(|table| {
             let steps = 1 + self.dice.roll(8);
@@ -101,7 +107,7 @@ impl Ageing {
         })
     }
 
-    /// A few steps on one of these, by preference the one that has a subscriber.
+    /// Runs a few steps on one of these tables, preferring the one that has a subscriber.
     pub(super) fn age_one_of(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         let published =
             tables.iter().find(|table| self.subscriber.as_ref().is_some_and(|it| it.table == **table));
@@ -110,7 +116,7 @@ impl Ageing {
         self.age(table, steps, tally)
     }
 
-    /// Takes each step of a kind that fits the table.
+    /// Runs every step of one kind that applies to the table.
     pub(super) fn take_each(
         &mut self,
         table: &str,
@@ -126,7 +132,7 @@ impl Ageing {
         self.compare_rows(table)
     }
 
-    /// Ages a table in PostgreSQL alone, and returns the steps that can be part of a script.
+    /// Ages a table in PostgreSQL only, and returns the steps that can be part of a script.
     pub(super) fn rehearse(
         &mut self,
         table: &str,
@@ -144,7 +150,8 @@ impl Ageing {
         Ok(script)
     }
 
-    /// Compares the subscriber's copy and ends it. A generator calls this before it commits DDL of its own, and at its end.
+    /// Compares the subscriber's copy with the table and ends the subscription. A generator calls this before it
+    /// commits its own DDL, and when it finishes.
     pub(super) fn unsubscribe(&mut self, tally: &mut Tally) -> Result<(), String> {
         let Some(subscriber) = self.subscriber.take() else { return Ok(()) };
         self.subscription_step += SUBSCRIPTION_PERIOD;
@@ -165,7 +172,8 @@ impl Ageing {
         Ok(None)
     }
 
-    /// Nothing if the template does not fit the table. PostgreSQL is the judge of that for DDL and for the size of keys.
+    /// Fills in a template and runs it on PostgreSQL. Returns `None` if it does not apply to the table. For DDL and for
+    /// key sizes, an error from PostgreSQL decides that.
     fn try_on_theirs(
         &mut self,
         table: &Table,
@@ -191,7 +199,7 @@ impl Ageing {
         Ok(fits.then_some(Step { kind, sql, answer }))
     }
 
-    /// Has Redoubt do what PostgreSQL has done.
+    /// Runs on Redoubt a step that has run on PostgreSQL, and compares the responses.
     fn repeat(&mut self, step: Step, tally: &mut Tally) -> Result<(), String> {
         let answer = run(&mut self.both.ours, &step.sql);
         tally.past.push(step.sql.clone());
@@ -219,7 +227,8 @@ impl Ageing {
     }
 }
 
-/// Of several rows that violate different constraints, policies or limits, either may be met first.
+/// Whether both responses are violations of a constraint, policy or limit. The errors may differ, because either of
+/// several violating rows may be reached first.
 pub(super) fn are_both_violations(theirs: &[Message], ours: &[Message]) -> bool {
     let classes = ["22", "23", "44", "42501", PROGRAM_LIMIT_EXCEEDED];
     [theirs, ours].into_iter().all(|answer| {
@@ -227,7 +236,7 @@ pub(super) fn are_both_violations(theirs: &[Message], ours: &[Message]) -> bool 
     })
 }
 
-/// The data of a COPY follow it, as in a script for psql.
+/// Runs a statement. The data of a COPY follows the command, as in a psql script.
 fn run(client: &mut RawClient, sql: &str) -> Vec<Message> {
     let Some((command, data)) = sql.split_once("FROM STDIN;\n") else { return client.query(sql) };
     client.send(b'Q', format!("{command}FROM STDIN\0").as_bytes());

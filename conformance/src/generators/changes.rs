@@ -1,6 +1,6 @@
-//! Random INSERT, UPDATE, DELETE, MERGE and ON CONFLICT through views, partitions, triggers, rules and keys. Returned
-//! rows, row counts and then all tables are compared. No statement's effect depends on the order of its rows: a target
-//! row joins one source row at most, and keys move to where no other key is.
+//! Generates random INSERT, UPDATE, DELETE, MERGE and ON CONFLICT statements through views, partitions, triggers, rules
+//! and keys. It compares the returned rows, the row counts and then all tables. No statement's effect depends on row
+//! order: a target row joins at most one source row, and keys only change to unused values.
 
 use super::ageing::steps::{STRICT_POLICIES, WIDER_INTEGERS};
 use super::ageing::{REPLAN, TRIGGER_LOG, are_both_violations};
@@ -11,10 +11,10 @@ use crate::side_by_side::{Answers, SideBySide, Tally, ask_rows, compare, sorted_
 
 pub const GENERATOR: Generator = Generator { name: "changes", cases: 1000, run };
 
-/// Statements after which the tables are filled anew.
+/// The number of statements after which the tables are refilled.
 const ROUND: usize = 10;
 const STATEMENTS_PER_AGEING: usize = 5;
-/// Referenced tables come first.
+/// The target tables. Referenced tables come first.
 const TABLES: &[&str] = &[
     "plain",
     "parted",
@@ -29,13 +29,15 @@ const TABLES: &[&str] = &[
     "spelled",
 ];
 const VIEWS: &[&str] = &["filtered", "checked", "barrier", "instead"];
-/// Targets in which `k` is unique.
+/// The targets in which `k` is unique.
 const KEYED: &[&str] = &["plain", "parted", "triggered", "spelled", "filtered", "checked", "barrier"];
 const MERGED: &[&str] =
     &["plain", "parted", "listed", "base", "ONLY base", "triggered", "spelled", "cascading"];
-/// PostgreSQL 15 omits or repeats rows in UPDATE's transition tables when MERGE moves them to another partition.
+/// Deletes the audit entries that cannot be compared: PostgreSQL 15 omits or repeats rows in UPDATE's transition tables
+/// when MERGE moves them to another partition.
 const FORGET_MOVED_ROWS: &str = "DELETE FROM audit WHERE what ~ '^(updated|replaced) (parted|listed) '";
-/// PostgreSQL 15 leaves such a column NULL when MERGE inserts into an inheritance parent that has statement triggers for UPDATE.
+/// Finds the generated columns of the inheritance parent. PostgreSQL 15 leaves them NULL when MERGE inserts into a
+/// parent that has statement triggers for UPDATE.
 const GENERATED_IN_PARENT: &str =
     "SELECT attname FROM pg_attribute WHERE attrelid = 'base'::regclass AND attgenerated <> ''";
 const PLANNER_SWITCHES: &[&str] = &["seqscan", "hashjoin", "nestloop", "hashagg", "indexscan"];
@@ -110,9 +112,9 @@ fn rows_and_tags(messages: &[Message]) -> Vec<String> {
 
 struct Changes {
     dice: Dice,
-    /// More than any key so far.
+    /// An offset that is larger than any key used so far.
     key_shift: u32,
-    /// The table whose rows have aged since it was filled.
+    /// The table that has been aged since the last refill.
     aged: &'static str,
 }
 
@@ -238,7 +240,7 @@ impl Changes {
         text.replacen(several, "a = (SELECT ", text.matches(several).count().saturating_sub(1))
     }
 
-    /// Rows called `s`, in which `k` is unique.
+    /// Returns a FROM item with the alias `s`, in which `k` is unique.
     fn source(&mut self) -> String {
         match self.dice.roll(7) {
             0 | 1 => format!("{} s", self.dice.pick(KEYED)),
@@ -275,7 +277,7 @@ impl Changes {
         }
     }
 
-    /// A condition that may read the target again, as it was before the statement.
+    /// Returns a condition that may read the target table again, in its state before the statement.
     fn filter(&mut self, target: &str) -> String {
         match self.dice.roll(6) {
             0 => format!("x.k IN (SELECT i.a FROM {target} i WHERE {})", self.condition(&["i"])),

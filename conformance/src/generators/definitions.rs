@@ -1,4 +1,4 @@
-//! Makes a view of a generated query and runs the view's definition, as the restore of a dump would.
+//! Creates a view from a generated query and runs the view's deparsed definition, as restoring a dump would.
 
 use super::Servers;
 use crate::raw_client::{Message, RawClient};
@@ -7,12 +7,13 @@ use crate::side_by_side::{Answers, Rows, SETTINGS, compare_named, error_of};
 /// A view cannot have a column of a pseudo-type, such as `record`.
 const INVALID_TABLE_DEFINITION: &str = "42P16";
 
-/// A session with Redoubt for these views. It is a separate one, so that the generator's session keeps its cached plans.
+/// A Redoubt session that checks view definitions. It is separate from the generator's session, so that the latter
+/// keeps its cached plans.
 pub(super) struct Definitions {
     client: RawClient,
-    /// The pretty and the plain form of definitions take turns.
+    /// Whether the definition is pretty-printed. This alternates between checks.
     is_pretty: bool,
-    /// Its temporary views would prevent every switchover.
+    /// Whether checks are disabled, because their temporary views would prevent every switchover.
     is_off: bool,
 }
 
@@ -23,9 +24,9 @@ impl Definitions {
         Definitions { client, is_pretty: false, is_off: servers.has_switchovers }
     }
 
-    /// Checks that the definition returns PostgreSQL's rows, `expected`, with the column types of the view.
+    /// Checks that the view's definition returns PostgreSQL's rows, `expected`, with the column types of the view.
     ///
-    /// `text` is a query, perhaps after SET commands. Any other text counts as `Same`.
+    /// `text` is a query, optionally preceded by SET commands. Any other text counts as `Same`.
     pub(super) fn check(&mut self, text: &str, expected: &[Message], rows: Rows) -> Result<Answers, String> {
         let Some((settings, query)) = settings_and_query(text).filter(|_| !self.is_off) else {
             return Ok(Answers::Same);
@@ -78,7 +79,8 @@ impl Definitions {
     }
 }
 
-/// Splits a text into its leading SET commands and the one query behind them, if that is all it has.
+/// Splits a text into its leading SET commands and the single query after them. Returns `None` if it contains anything
+/// else.
 fn settings_and_query(text: &str) -> Option<(&str, &str)> {
     let mut query = text.trim_start();
     while query.starts_with("SET ") {
@@ -89,7 +91,7 @@ fn settings_and_query(text: &str) -> Option<(&str, &str)> {
     is_query.then(|| (&text[..text.len() - query.len()], query))
 }
 
-/// The type, length and type modifier of each column of an answer, as the bytes of its RowDescription.
+/// Returns the type, length and type modifier of each result column, as bytes of the RowDescription.
 fn column_types(answer: &[Message]) -> Vec<&[u8]> {
     const FIELD_BYTES: usize = 18;
     let Some(description) = answer.iter().find(|message| message.kind == b'T') else { return Vec::new() };

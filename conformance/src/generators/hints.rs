@@ -1,4 +1,4 @@
-//! Random hints for the planner. No answer may depend on them. To PostgreSQL they are a comment.
+//! Random planner hints, which must not change any result. PostgreSQL treats them as a comment.
 
 use crate::dice::Dice;
 use crate::raw_client::RawClient;
@@ -27,25 +27,25 @@ const SETTINGS: &[&str] = &[
     "redoubt.executor datafusion",
 ];
 
-/// It has dice of its own, so that a seed keeps its statements.
+/// A generator of hints. It has its own RNG, so that hints do not change the statements of a seed.
 pub(super) struct Hints(Dice);
 
 impl Hints {
-    /// Turns hints on in a superuser's session of Redoubt. Earlier releases refuse that, and ignore hints.
+    /// Enables hints in a superuser's Redoubt session. Earlier releases reject the LOAD and ignore hints.
     pub(super) fn new(ours: &mut RawClient, seed: u64) -> Hints {
         ours.query("LOAD 'pg_hint_plan'");
         Hints(Dice::new(seed))
     }
 
-    /// One text in three gets hints.
+    /// Adds hints to the statement with a probability of one in three.
     pub(super) fn sometimes(&mut self, text: &str, tables: &[&str]) -> String {
         if self.0.roll(3) == 0 { self.always(text, tables) } else { text.into() }
     }
 
-    /// The text behind a comment with hints for its aliases and for those of these tables that it names.
+    /// Prefixes the statement with a comment of hints for its aliases and for those of `tables` that it mentions.
     pub(super) fn always(&mut self, text: &str, tables: &[&str]) -> String {
         let names = names_in(text, tables);
-        // A name may be ambiguous, and the message about that is no part of the answer.
+        // A name may be ambiguous, and the message about that must not become part of the response.
         let mut hints = vec!["Set(pg_hint_plan.parse_messages debug1)".to_string()];
         for _ in 0..self.0.roll(8) + 1 {
             hints.extend(self.hint(&names));
@@ -55,7 +55,7 @@ impl Hints {
 
     fn hint(&mut self, names: &[&str]) -> Option<String> {
         let dice = &mut self.0;
-        // Names that stand near each other are most often of one join.
+        // Names that are close together in the text usually belong to the same join.
         let start = dice.roll(names.len().max(1));
         let mut near = Vec::from_iter(names.iter().skip(start).take(2 + dice.roll(3)).copied());
         for at in 1..near.len() {
@@ -79,7 +79,7 @@ impl Hints {
     }
 }
 
-/// A random tree of pairs.
+/// Returns a random join order of the names, as nested pairs.
 fn pairs(dice: &mut Dice, names: &[&str]) -> String {
     if let [name] = names {
         return (*name).into();
@@ -88,7 +88,7 @@ fn pairs(dice: &mut Dice, names: &[&str]) -> String {
     format!("({} {})", pairs(dice, outer), pairs(dice, inner))
 }
 
-/// The words that qualify a column somewhere or are among these tables, each once, in the order of the text.
+/// Returns the words that qualify a column or are among `tables`, without duplicates, in order of appearance.
 fn names_in<'t>(text: &'t str, tables: &[&str]) -> Vec<&'t str> {
     let words = || text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '.');
     let qualifiers = Vec::from_iter(words().filter_map(|word| Some(word.split_once('.')?.0)));

@@ -1,7 +1,8 @@
-//! Two transactions whose statements take turns at random, at each isolation level.
+//! Randomly interleaves the statements of two transactions, at each isolation level.
 //!
-//! Answers, who waits, and the tables afterwards are compared. When a statement waits, the other transaction ends.
-//! So there are no deadlocks, and nothing depends on which rows a plan has locked before it had to wait.
+//! It compares the results, which statements block, and the final contents of the tables. When a statement blocks, the
+//! other transaction ends. So there are no deadlocks, and nothing depends on which rows a plan locked before it
+//! blocked.
 
 mod statements;
 
@@ -22,14 +23,14 @@ const METHODS: &[&str] =
     &["seqscan", "indexscan", "bitmapscan", "nestloop", "hashjoin", "mergejoin", "hashagg"];
 
 struct Run {
-    /// Sets the tables up, reads them, and asks who waits.
+    /// The sessions that set up the tables, read them, and check which session is blocked.
     observer: SideBySide,
-    /// Each of the two sessions, with PostgreSQL and with Redoubt.
+    /// The two test sessions, each with a connection to PostgreSQL and one to Redoubt.
     sessions: [[Session; 2]; 2],
     replicas: Replicas,
     /// The steps of the current case.
     script: Vec<String>,
-    /// The first outcome of the case that was not the same.
+    /// The first outcome of the current case that was not `Same`.
     verdict: Answers,
 }
 
@@ -41,7 +42,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     let (mut seeds, mut ageing) = (Dice::new(seed), Ageing::new(servers, seed, &[&WIDER_INTEGERS])?);
     ageing.age_each(&["member", "rate"], tally)?;
     let mut switches = Switches::new(servers, seed);
-    // A recheck runs a subquery again but keeps a joined row, in PostgreSQL too.
+    // A recheck runs a subquery again but keeps a joined row, as in PostgreSQL, so this setting can change results.
     switches.names.retain(|name| name != "redoubt.enable_sublink_joins");
     for _ in 0..cases {
         let settings = switches.draw();
@@ -87,7 +88,7 @@ impl Run {
         self.replicas.ask_now(&subject.contents(), "after interleaved transactions", &self.script, tally)
     }
 
-    /// Runs a statement on both servers. If it waits, the other session runs `release`; says whether it did.
+    /// Runs a statement on both servers. If it blocks, the other session runs `release`. Returns whether it blocked.
     fn step(&mut self, who: usize, statement: &str, release: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
         theirs.send(statement)?;
@@ -108,7 +109,7 @@ impl Run {
         Ok(has_waited)
     }
 
-    /// Says whether the statement succeeded on both.
+    /// Compares the responses to a statement, and returns whether it succeeded on both servers.
     fn compare_answers(&mut self, who: usize, statement: &str) -> Result<bool, String> {
         let [theirs, ours] = &mut self.sessions[who];
         let (theirs, ours) = (theirs.answer()?, ours.answer()?);
@@ -116,7 +117,7 @@ impl Run {
         let states = errors.each_ref().map(|error| error.as_ref().and_then(|text| text.split(' ').next()));
         let outcome = match states {
             [Some(one), Some(other)] if one == other => Answers::Same,
-            // What SERIALIZABLE takes for a conflict depends on the pages that a plan reads.
+            // Which conflicts SERIALIZABLE detects depends on the pages that a plan reads.
             _ if errors.iter().flatten().any(|text| text.contains("read/write dependencies")) => {
                 Answers::Refused
             }

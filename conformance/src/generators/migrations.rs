@@ -1,7 +1,8 @@
-//! Schema changes and maintenance beside running work.
+//! Runs schema changes and maintenance commands concurrently with other statements.
 //!
-//! A case stops a statement at a named point, starts a command and a third session, and lets the statement go on. It
-//! stops by locks alone, so PostgreSQL can play the same script. Every case ends with a check of indexes and constraints.
+//! A case pauses a statement at a named point, starts a command and a third session, and then resumes the statement.
+//! Pausing uses only locks, so PostgreSQL can run the same script. Every case ends with a check of indexes and
+//! constraints.
 
 mod case;
 mod commands;
@@ -22,14 +23,14 @@ pub(super) use player::NEW_SCHEMA;
 
 pub const GENERATOR: Generator = Generator { name: "migrations", cases: 40, run };
 
-/// Steps of ageing before a case, and after some.
+/// The number of ageing steps before every case, and after some cases.
 const AGEING_STEPS: usize = 6;
 
-/// Plays a script that a failed case has printed. If it fails again, the tally has it without the steps that the failure
-/// does not need, and with waits and errors as comments.
+/// Replays a script printed by a failed case. If it fails again, the returned tally contains the minimized script, with
+/// waits and errors as comments.
 pub fn replay(servers: &Servers, script: &str) -> Result<Tally, String> {
     let (mut player, mut steps) = (Player::new(servers)?, script::parse(script)?);
-    // The script may name its role and functions.
+    // The script may use the role and the functions that ageing creates.
     Ageing::new(servers, 0, &[])?;
     let mut verdict = player.judge(&steps)?;
     let mut trace = player.trace.clone();
@@ -66,7 +67,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             && are_alike
             && probes::tables(&mut ageing.both.theirs)?.contains(&format!("app.{}", case.target))
         {
-            // Whether a case is compared to its end can depend on timing, and later cases must not.
+            // Whether a case is compared to its end can depend on timing. Restore the RNG afterwards, so that later
+            // cases do not.
             let before = ageing.dice.clone();
             tally.past.push(script);
             ageing.age(case.target, AGEING_STEPS, tally)?;
@@ -78,7 +80,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     Ok(())
 }
 
-/// Appends a past of one table to the steps that make the tables. As a part of the script, it is replayed and shortened too.
+/// Appends ageing steps for one table to the steps that create the tables. They become part of the script, so they are
+/// replayed and minimized too.
 fn aged(
     ageing: &mut Ageing,
     mut steps: Vec<Step>,

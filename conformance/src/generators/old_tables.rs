@@ -1,4 +1,5 @@
-//! The tables in a directory of an earlier release take every kind of write, beside a copy in PostgreSQL.
+//! Applies every kind of write to the tables in a data directory from an earlier release, and to a copy of them in
+//! PostgreSQL.
 
 use super::Servers;
 use super::ageing::Ageing;
@@ -10,7 +11,7 @@ use crate::side_by_side::{Tally, ask_rows};
 use std::io::Write;
 use std::process::Stdio;
 
-/// One of each format, in `conformance/upgrade`. They are of PostgreSQL 15.
+/// One archived data directory of each storage format, in `conformance/upgrade`. All are for PostgreSQL version 15.
 pub const OLD_DIRECTORIES: &[&str] =
     &["format-6-aged", "format-5-aged", "format-4-keys", "format-3-embedded", "format-2-embedded"];
 
@@ -19,7 +20,8 @@ const STEPS_PER_TABLE: usize = 16;
 const LOOSE_ENDS: &str = "SELECT format('COMMIT PREPARED %L', gid) FROM pg_prepared_xacts
     UNION ALL SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication
     UNION ALL SELECT 'ALTER DATABASE postgres RESET ALL'";
-/// Keys that an earlier release told apart may be duplicates now. PostgreSQL cannot restore such a constraint.
+/// Generates statements that drop unique constraints. Keys that an earlier release considered distinct may be
+/// duplicates now, and PostgreSQL cannot restore such a constraint.
 const DROP_UNIQUE: &str =
     "SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname) FROM pg_constraint
     WHERE contype = 'u' AND conparentid = 0 AND connamespace <> 'pg_catalog'::regnamespace";
@@ -29,7 +31,8 @@ const TABLES: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname
 const SCHEMAS: &str =
     "SELECT quote_ident(nspname) FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema)'";
 
-/// Writes to the tables that Redoubt has. At the end it drops them, which leaves their names and pages to a generator.
+/// Writes to the tables that already exist in Redoubt. At the end it drops them, so that a generator can reuse their
+/// names and pages.
 pub(super) fn write(servers: &Servers, seed: u64, tally: &mut Tally) -> Result<(), String> {
     let mut ours = RawClient::session(servers.our_port);
     let tables = ask_rows(&mut ours, TABLES)?;
@@ -42,7 +45,7 @@ pub(super) fn write(servers: &Servers, seed: u64, tally: &mut Tally) -> Result<(
     copy_to_theirs(servers)?;
     let mut ageing = Ageing::new(servers, seed, &[&OTHER_WRITES, &STRICT_POLICIES, &WIDER_INTEGERS])?;
     for (table, turn) in tables.iter().zip(seed..) {
-        // Old rows meet writes first or migrations first, by turns.
+        // Alternate between running the writes first and the schema changes first on the old rows.
         if turn % 2 == 0 {
             ageing.age(table, STEPS_PER_TABLE, tally)?;
         }
@@ -67,7 +70,8 @@ pub(super) fn write(servers: &Servers, seed: u64, tally: &mut Tally) -> Result<(
     Ok(())
 }
 
-/// What PostgreSQL cannot have is dropped in Redoubt too.
+/// Copies Redoubt's tables to PostgreSQL. Extensions and constraints that PostgreSQL cannot restore are dropped in
+/// Redoubt too.
 fn copy_to_theirs(servers: &Servers) -> Result<(), String> {
     let [mut theirs, mut ours] = [servers.their_port, servers.our_port].map(RawClient::session);
     let available = ask_rows(&mut theirs, "SELECT name FROM pg_available_extensions")?;
@@ -88,11 +92,12 @@ fn copy_to_theirs(servers: &Servers) -> Result<(), String> {
     Ok(())
 }
 
-/// psql goes on after an error. A table or row that is missing then shows in the first comparison.
+/// Dumps Redoubt's database and restores it in PostgreSQL. psql continues after an error; the first comparison then
+/// reveals any missing table or row.
 fn dump_and_restore(servers: &Servers) -> Result<(), String> {
     let dump = servers.dump(servers.our_port, &["--no-owner", "--no-acl", "--load-via-partition-root"])?;
     let dump = String::from_iter(dump.split_inclusive('\n').map(with_usual_hash));
-    // PostgreSQL can take many minutes to build a GiST index of cubes, and no answer depends on one.
+    // PostgreSQL can take many minutes to build a GiST index of cubes, and no result depends on one.
     let dump = dump.replacen("SET statement_timeout = 0", "SET statement_timeout = '20s'", 1);
     let mut psql = servers.client("psql", servers.their_port);
     psql.arg("-Xq").stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -102,7 +107,8 @@ fn dump_and_restore(servers: &Servers) -> Result<(), String> {
     psql.wait().and(written).map_err(explain)
 }
 
-/// Takes the operator classes of format 4 out of a partition key. Rows are compared whichever partition has them.
+/// Removes the operator classes of format 4 from a partition key. Rows are compared regardless of which partition
+/// contains them.
 fn with_usual_hash(line: &str) -> String {
     match line.split_once(" redoubt_format_4.").filter(|_| line.starts_with("PARTITION BY")) {
         Some((before, rest)) => {

@@ -1,4 +1,5 @@
-//! Joins, groupings and changes over tables with random bounds. Redoubt mostly works partition by partition; PostgreSQL never does.
+//! Generates joins, groupings and changes over partitioned tables with random bounds. Redoubt usually runs them
+//! partitionwise; PostgreSQL never does.
 
 use super::ageing::steps::WIDER_INTEGERS;
 use super::hints::Hints;
@@ -14,7 +15,7 @@ pub(super) const GENERATOR: Generator = Generator { name: "partitions", cases: 6
 const QUERIES_PER_SCHEMA: usize = 40;
 const QUERIES_PER_AGEING: usize = 10;
 const TABLES: [&str; 3] = ["p", "q", "r"];
-/// Keys are below this.
+/// The exclusive upper bound of key values.
 const KEYS: usize = 12;
 const SETTINGS: [(&str, usize); 8] = [
     ("enable_partitionwise_join = on", 90),
@@ -70,7 +71,7 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     ageing.unsubscribe(tally)
 }
 
-/// Makes a table anew, with the rows for which it has a partition.
+/// Returns the statements that recreate a table and insert the rows for which it has a partition.
 fn table(dice: &mut Dice, name: &str, strategy: &str, key: &str, key_type: &str, is_pair: bool) -> String {
     let key = key.replace('@', "") + if is_pair { ", b" } else { "" };
     let mut text = format!(
@@ -115,7 +116,7 @@ fn bounds(dice: &mut Dice, strategy: &str, is_pair: bool) -> Vec<String> {
     bounded.chain(dice.in_hundred(50).then(|| "DEFAULT".into())).collect()
 }
 
-/// Its order decides the place of every row.
+/// Returns a random statement whose ORDER BY fully determines the order of its rows.
 fn statement(dice: &mut Dice, key: &str) -> String {
     let (mut from, mut names) = (format!("{} x", item(dice)), vec!["x"]);
     for name in &["y", "z"][..*dice.pick(&[0, 1, 1, 1, 2, 2])] {

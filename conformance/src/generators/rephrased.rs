@@ -1,5 +1,5 @@
-//! The same query another way. PostgreSQL answers it plainly, for three sets of values; Redoubt has to give those rows
-//! however it is asked.
+//! Runs the same query in different forms. PostgreSQL runs the plain query for three sets of values, and Redoubt must
+//! return the same rows for every form.
 
 use super::{Ageing, Definitions, Generator, Hints, Replicas, Servers, Switches};
 use crate::dice::Dice;
@@ -12,7 +12,7 @@ pub const GENERATOR: Generator = Generator { name: "rephrased", cases: 200, run 
 const CASES_PER_AGEING: usize = 5;
 const HINTED_PHRASINGS: usize = 4;
 
-/// What `enable_` switches off.
+/// The plan methods that an `enable_` setting can switch off.
 const METHODS: &[&str] = &[
     "bitmapscan",
     "hashagg",
@@ -30,7 +30,7 @@ const METHODS: &[&str] = &[
     "tidscan",
 ];
 
-/// None of these changes what an existing view means.
+/// DDL statements that must not change the meaning of an existing view.
 const UNRELATED_DDL: &[&str] = &[
     "ALTER TABLE s2 RENAME b TO renamed; ALTER TABLE s2 RENAME renamed TO b",
     "ALTER TABLE s1 RENAME a TO renamed",
@@ -44,13 +44,13 @@ const UNRELATED_DDL: &[&str] = &[
     "CREATE OPERATOR + (FUNCTION = int4mi, LEFTARG = int, RIGHTARG = int); SET LOCAL search_path = public, pg_catalog",
 ];
 
-/// What stands for `$1`, `$2` and `$3`.
+/// The values for `$1`, `$2` and `$3`.
 type Values = [&'static str; 3];
 
-/// One way to ask. It runs in a transaction that is rolled back.
+/// One form of the query. It runs in a transaction that is rolled back.
 struct Phrasing {
     set_up: String,
-    /// One for each of the first sets of values.
+    /// One statement per set of values. Some forms cover only the first sets.
     statements: Vec<String>,
 }
 
@@ -78,7 +78,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             set_up: String::new(),
             statements: vec![hints.always(&with_values(&query, &values[0]), NESTED_TABLES)],
         }));
-        // PostgreSQL 15 takes `(x = ANY ('{}')) IS FALSE` to reject NULLs. It does not look into a COALESCE.
+        // PostgreSQL 15 wrongly assumes that `(x = ANY ('{}')) IS FALSE` rejects NULLs. It does not look into a
+        // COALESCE.
         let opaque = query.replace(NULL_TEST, "coalesce");
         let expected = values.iter().map(|values| ask(&mut both.theirs, &with_values(&opaque, values)));
         let expected = expected.collect::<Result<Vec<_>, _>>()?;
@@ -148,7 +149,7 @@ fn phrasings(query: &str, values: &[Values], switches: &mut Switches, dice: &mut
 }
 
 impl Phrasing {
-    /// The first comparison that is not of the same rows, if there is one.
+    /// Runs the statements and returns the first comparison that is not `Same`, if any.
     fn check(&self, client: &mut RawClient, expected: &[Vec<Message>]) -> Result<Answers, String> {
         let set_up = ask(client, &format!("BEGIN; {}", self.set_up))?;
         let has_failed = set_up.iter().any(|message| message.kind == b'E');

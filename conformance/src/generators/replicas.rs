@@ -1,7 +1,9 @@
-//! A generator's queries again on a reader and on a standby, which have to answer as the writer's row executor does.
+//! Repeats a generator's queries on a reader and a standby, which must return the same results as the writer's row
+//! executor.
 //!
-//! The generator notes its queries. Before their tables change, it calls for a round: one transaction takes rows out of some
-//! tables, and a second puts them back. The replicas are asked while each is open or prepared, and when it has ended.
+//! The generator records its queries. Before their tables change, it runs a round: one transaction deletes rows from
+//! some tables, and a second one reinserts them. The replicas are queried while each transaction is open or prepared,
+//! and after it has ended.
 
 mod transaction;
 
@@ -16,42 +18,44 @@ use transaction::{ASYNCHRONOUS, COMMITS, Ending, ROLLBACKS, Table};
 
 const BY_ROWS: &str = "SET LOCAL redoubt.executor = row; ";
 const BY_COLUMNS: &str = "SET LOCAL redoubt.executor = datafusion; ";
-/// For a query that DataFusion cannot run whole.
+/// The setting for a query that DataFusion can run only in part.
 const PARTLY_BY_COLUMNS: &str = "SET LOCAL redoubt.datafusion_above_cost = 0; ";
-/// Makes all earlier records durable, also those of open transactions.
+/// A statement that makes all earlier log records durable, including those of open transactions.
 const MARK: &str = "COMMENT ON SCHEMA replicas IS 'a mark'";
 const TABLES_PER_ROUND: usize = 3;
-/// A round stops at least so often, and a query is asked at one stop in so many.
+/// The minimum number of sync points in a round. Each recorded query is run at one sync point in this many.
 const STOPS: usize = 4;
-/// The column cache takes a changed block in only after eight scans have read its page.
+/// The number of scans needed to cache a table. The column cache loads a changed block only after eight scans have read
+/// its page.
 const SCANS_UNTIL_CACHED: usize = 9;
 const ALL_TABLES: &str = "SELECT oid::regclass FROM pg_class \
     WHERE relkind IN ('r', 'm') AND relispopulated AND relpersistence <> 't' AND oid >= 16384";
 
-/// Where Redoubt's replicas listen.
+/// The ports of Redoubt's replicas.
 #[derive(Clone, Copy)]
 pub struct ReplicaPorts {
-    /// A reader on the writer's volume.
+    /// The port of a reader on the writer's volume.
     pub reader: u16,
-    /// A standby that follows its archive.
+    /// The port of a standby that follows the writer's archive.
     pub standby: u16,
 }
 
-/// Without replicas it does nothing.
+/// Checks queries on Redoubt's replicas. Its methods do nothing if there are no replicas.
 pub(super) struct Replicas(Option<Sessions>);
 
 struct Sessions {
-    /// For the transactions. PostgreSQL runs them too, so that the tables stay alike.
+    /// The sessions that run the transactions. PostgreSQL runs them too, so that both servers' tables stay the same.
     changing: SideBySide,
     writer: RawClient,
     reader: RawClient,
     standby: RawClient,
-    /// Of the reader too. It keeps a snapshot while a transaction ends.
+    /// A second session on the reader, which keeps a snapshot open while a transaction ends.
     lingering: RawClient,
     dice: Dice,
-    /// What the generator has noted since the last round.
+    /// The queries that the generator has recorded since the last round.
     queries: Vec<Query>,
-    /// The whole tables that the round changes. They are read at every stop, so that the column cache has them.
+    /// Full scans of the tables that the round changes. They run at every sync point, so that the column cache contains
+    /// the tables.
     scans: Vec<Query>,
     stops: usize,
     /// The round's statements so far.
@@ -69,20 +73,22 @@ impl Replicas {
         servers.replicas.map(|ports| Sessions::open(servers, ports, seed)).transpose().map(Replicas)
     }
 
-    /// Keeps a query, with its settings, for the next round. Statements that write are left out there.
+    /// Records a query, with its settings, for the next round. The round skips statements that write.
     pub(super) fn note(&mut self, text: &str, rows: Rows) {
         if let Some(sessions) = &mut self.0 {
             sessions.queries.push(Query { text: text.into(), rows });
         }
     }
 
-    /// Asks the noted queries while some of these tables change. No other session may be in a transaction.
+    /// Runs the recorded queries on the replicas while some of these tables change. No other session may be in a
+    /// transaction.
     pub(super) fn round(&mut self, tables: &[&str], tally: &mut Tally) -> Result<(), String> {
         let sessions = self.0.as_mut().filter(|sessions| !sessions.queries.is_empty());
         sessions.map_or(Ok(()), |sessions| sessions.round(tables, tally))
     }
 
-    /// Asks one query beside a generator's own transactions, which `script` has led to. They may lock no table exclusively.
+    /// Runs one query on the replicas while the generator's own transactions, described by `script`, are in progress.
+    /// They must not hold an exclusive lock on any table.
     pub(super) fn ask_now(
         &mut self,
         text: &str,
@@ -96,7 +102,7 @@ impl Replicas {
         sessions.stop(state, tally)
     }
 
-    /// Compares all tables that a generator has left.
+    /// Compares all tables on the writer and the replicas after a generator has finished.
     pub(super) fn compare_tables(self, tally: &mut Tally) -> Result<(), String> {
         let Some(mut sessions) = self.0 else { return Ok(()) };
         let tables = ask_rows(&mut sessions.writer, ALL_TABLES)?;
@@ -115,7 +121,7 @@ impl Sessions {
         };
         let mut changing = SideBySide::new(servers, "CREATE SCHEMA IF NOT EXISTS replicas")?;
         changing.execute("RESET statement_timeout; SET TimeZone = 'UTC'")?;
-        // Nothing else waits for the reader.
+        // Only this setting makes the reader catch up with the writer before a query.
         let on_reader = || session(ports.reader, "SET redoubt.read_consistency = session; ", "t");
         Ok(Sessions {
             changing,
@@ -164,7 +170,8 @@ impl Sessions {
         self.changing.execute(&String::from_iter(tables.iter().map(Table::clean_up)))
     }
 
-    /// Returns false if the tables' constraints refuse the change.
+    /// Runs a change in a transaction, and checks the replicas at each of its stages. Returns false if the tables'
+    /// constraints reject the change.
     fn transact(&mut self, change: &str, endings: &[Ending], tally: &mut Tally) -> Result<bool, String> {
         let begin = format!("BEGIN; {change}SET CONSTRAINTS ALL IMMEDIATE");
         if self.changing.answers(&begin)?.iter().any(|answer| error_of(answer).is_some()) {
@@ -172,7 +179,8 @@ impl Sessions {
         }
         self.script += &format!("{begin}; ");
         self.stop("beside an open transaction", tally)?;
-        // One table is offered to the caches with the open transaction's rows. The others keep their older columns there.
+        // Scan one table often enough to be cached while it has the open transaction's rows. The other tables keep
+        // their older cached columns.
         for client in [&mut self.reader, &mut self.standby] {
             (0..SCANS_UNTIL_CACHED).try_for_each(|_| ask(client, BY_COLUMNS, &self.scans[0]).map(drop))?;
         }
@@ -184,7 +192,7 @@ impl Sessions {
             self.script += &format!("{statement}; ");
             self.changing.execute(statement)?;
             if *state == ASYNCHRONOUS {
-                // Before anything else makes the commit durable.
+                // Query the reader before anything else makes the commit durable.
                 let found = ask(&mut self.reader, BY_ROWS, &scans[0])?;
                 let expected = ask(&mut self.writer, BY_ROWS, &scans[0])?;
                 self.judge(state, ("the reader", BY_ROWS), &scans[0], [&expected, &found], tally);
@@ -206,7 +214,8 @@ impl Sessions {
         ask_rows(&mut self.lingering, "ROLLBACK").map(|_| true)
     }
 
-    /// Brings the replicas to where the writer is, and asks the scans and a share of the queries.
+    /// Runs a sync point: waits until the replicas have caught up with the writer, and compares the scans and a share
+    /// of the recorded queries.
     fn stop(&mut self, state: &'static str, tally: &mut Tally) -> Result<(), String> {
         let unlimited = "SET LOCAL statement_timeout = 0";
         ask_rows(&mut self.writer, &format!("{unlimited}; {MARK}"))?;
@@ -218,7 +227,7 @@ impl Sessions {
         self.stops += 1;
         for query in Vec::from_iter(self.scans.iter().chain(share).cloned()) {
             let expected = ask(&mut self.writer, BY_ROWS, &query)?;
-            // It writes, or is refused. READ ONLY allows ANALYZE, and recovery does not.
+            // Skip statements that write or fail. READ ONLY allows ANALYZE, but recovery does not.
             let is_analyze = |message: &Message| message.kind == b'C' && message.body.starts_with(b"ANALYZE");
             if error_of(&expected).is_some() || expected.iter().any(is_analyze) {
                 continue;
@@ -257,7 +266,7 @@ impl Sessions {
     }
 }
 
-/// Each answer with the setting that has led to it.
+/// Runs a query in both executors, and returns each response with the setting that produced it.
 fn in_both_executors(
     client: &mut RawClient,
     query: &Query,

@@ -1,5 +1,6 @@
-//! Random histories of DDL. Definitions are made, then what they name is overloaded, replaced, renamed and reshaped; all
-//! of them are used after each change. At the end each server restores its own dump, and they are used once more.
+//! Generates random sequences of DDL. Objects are defined, and then the objects that they refer to are overloaded,
+//! replaced, renamed and altered. All definitions are used after each change. At the end each server restores its own
+//! dump, and the definitions are used once more.
 
 use super::{Ageing, Generator, Servers, Switches};
 use crate::Tally;
@@ -13,7 +14,8 @@ const STEPS_PER_AGEING: usize = 10;
 const CLEAR: &str =
     "RESET ALL; SET client_min_messages = error; DISCARD TEMP; DROP SCHEMA IF EXISTS app, lib CASCADE";
 
-/// In all templates `<name>` is what that object is called now, `#` is the number of the step, and `?` an expression.
+/// The statements that start a history. In all templates, `<name>` is the current name of that object, `#` is the step
+/// number, and `?` is an expression.
 const START: &str = "CREATE SCHEMA app; CREATE SCHEMA lib; SET search_path = app, lib, public;
     CREATE TYPE lib.<mood> AS ENUM ('<low>', 'high');
     CREATE TYPE lib.<pair> AS (spare int, <left> int);
@@ -26,7 +28,7 @@ const START: &str = "CREATE SCHEMA app; CREATE SCHEMA lib; SET search_path = app
     INSERT INTO <one> VALUES (0, 1, 'Ann', '<low>'), (0, 2, 'bob', 'high'), (0, NULL, NULL, NULL);
     INSERT INTO two VALUES ('ANN', 5), ('cy', 6)";
 
-/// Integers, of the integer `?`.
+/// Templates of integer expressions, in which `?` is an inner integer expression.
 const EXPRESSIONS: &[&str] = &[
     "<any>(?)",
     "<add>(?)",
@@ -43,7 +45,7 @@ const EXPRESSIONS: &[&str] = &[
     "coalesce((NULL::<pair>).<left>, ?)",
 ];
 
-/// The innermost integer of its expressions, a definition, and what uses it.
+/// Each entry has the innermost integer for its expressions, a definition, and a statement that uses the definition.
 const DEFINITIONS: &[[&str; 3]] = &[
     ["<n>", "CREATE VIEW d# AS SELECT ? AS x, feels::text FROM <one> WHERE ? > 1", "TABLE d#"],
     ["<n>", "CREATE VIEW d# AS SELECT ? AS x, other FROM <one> FULL JOIN two USING (<word>)", "TABLE d#"],
@@ -117,7 +119,7 @@ const DEFINITIONS: &[[&str; 3]] = &[
 const CHANGES: &[&str] = &[
     "CREATE OR REPLACE FUNCTION lib.<any>(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT $1 + 1'",
     "CREATE OR REPLACE FUNCTION lib.<add>(int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 7'",
-    // A session of PostgreSQL keeps the old default in domains' checks until any constraint changes.
+    // A PostgreSQL session keeps the old default in domains' checks until any constraint changes.
     "CREATE OR REPLACE FUNCTION lib.<add>(n int8, m int DEFAULT #) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n + m';
         CREATE DOMAIN passing AS int CHECK (true); DROP DOMAIN passing",
     "CREATE OPERATOR lib.+~ (FUNCTION = int4mul, LEFTARG = int, RIGHTARG = int)",
@@ -142,7 +144,7 @@ const RENAMINGS: &[[&str; 2]] = &[
     ["add", "ALTER FUNCTION <add>(int8, int) RENAME TO add_#"],
 ];
 
-/// Under which definitions are used.
+/// The settings under which definitions are used.
 const SETTINGS: &[&str] = &[
     "search_path = app",
     "array_nulls = off",
@@ -170,31 +172,33 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
     Ok(())
 }
 
-/// The statements of random histories, for a database that has `citext`.
+/// Generates the statements of random DDL histories, for a database that has `citext`.
 pub struct SchemaHistory {
     dice: Dice,
-    /// For each of [`RENAMINGS`], the step that gave the object its name.
+    /// For each entry of [`RENAMINGS`], the step that gave the object its current name.
     renamed_at: Vec<usize>,
-    /// What uses each definition, and the step that made it.
+    /// For each definition, a statement that uses it and the step that created it.
     uses: Vec<(&'static str, usize)>,
 }
 
 impl SchemaHistory {
-    /// The length of a history. Early steps mostly define objects, and late ones change what those name.
+    /// The number of steps in a history. Early steps mostly define objects, and late ones change the objects that those
+    /// refer to.
     pub const STEPS: usize = 30;
 
-    /// The histories of a seed.
+    /// Creates the generator for a seed.
     pub fn new(seed: u64) -> Self {
         SchemaHistory { dice: Dice::new(seed), renamed_at: Vec::new(), uses: Vec::new() }
     }
 
-    /// The statements that begin a new one.
+    /// Starts a new history and returns its first statements.
     pub fn begin(&mut self) -> String {
         (self.renamed_at, self.uses) = (vec![0; RENAMINGS.len()], Vec::new());
         self.filled(START, 0)
     }
 
-    /// Gives the next statements to `run`, which says whether they succeeded. True for a change, false for a definition.
+    /// Passes the next statements to `run`, which returns whether they succeeded. Returns true if the step was a
+    /// change, and false if it was a definition.
     pub fn step(
         &mut self,
         step: usize,
@@ -235,12 +239,12 @@ struct History<'a> {
     switches: Switches,
     ageing: Ageing,
     tally: &'a mut Tally,
-    /// The DDL so far.
+    /// The DDL statements run so far.
     script: String,
 }
 
 impl History<'_> {
-    /// One history, up to the first step with a difference.
+    /// Runs one history, up to the first step with a difference.
     fn case(&mut self, servers: &Servers, ddl: &mut SchemaHistory) -> Result<(), String> {
         self.script = self.switches.draw() + &ddl.begin();
         self.both.execute(CLEAR)?;
@@ -291,7 +295,7 @@ impl History<'_> {
         Ok(())
     }
 
-    /// Says whether both succeeded alike.
+    /// Runs statements on both servers, and returns whether both succeeded with the same result.
     fn ask(&mut self, text: &str) -> Result<bool, String> {
         let answers = self.both.ask(text, sorted_rows)?;
         let is_same = answers == Answers::Same;
@@ -300,8 +304,8 @@ impl History<'_> {
     }
 }
 
-/// The two schemas as SQL, without psql's commands and without emptying the search path: PostgreSQL's own dump
-/// cannot say which operator USING or NULLIF means.
+/// Dumps the two schemas as SQL, without psql's commands and without emptying the search path: PostgreSQL's own dump
+/// cannot qualify the operator of USING or NULLIF.
 fn dump(servers: &Servers, port: u16) -> Result<String, String> {
     Ok(servers
         .dump(port, &["--inserts", "-n", "app|lib"])?

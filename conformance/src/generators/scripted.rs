@@ -1,7 +1,7 @@
-//! Generators whose cases are scripts for one or more sessions, drawn from the grammars in `conformance/grammars`.
+//! Generators whose cases are scripts for one or more sessions, generated from the grammars in `conformance/grammars`.
 //!
-//! Both servers play each step of a script. They must give the same answers, make the same sessions wait, and end with the
-//! same tables. The README beside the grammars describes their notation and that of the scripts.
+//! Both servers run each step of a script. They must return the same results, block the same sessions, and end with the
+//! same table contents. The README in that directory describes the notation of grammars and scripts.
 
 mod answers;
 mod grammar;
@@ -36,21 +36,21 @@ pub const ROW_LOCKS: Generator = Generator {
     run: |servers, seed, cases, tally| run("row_locks", servers, seed, cases, tally),
 };
 
-/// One case in so many ages a table, and is followed by `ctl check`.
+/// One case in this many ages a table, and is followed by `ctl check`.
 const CASES_PER_AGEING: usize = 10;
 const AGEING_STEPS: usize = 6;
-/// Begins the first line of a printed case.
+/// The prefix of the first line of a printed case.
 const HEADING: &str = "-- case";
 
-/// Whether one of these generators has printed the text.
+/// Whether the text is a script printed by one of these generators.
 pub(super) fn is_script(text: &str) -> bool {
     script::parse(text).is_ok()
 }
 
-/// Plays the cases in a text again. The tally has those that still fail, without the steps that the failure does not need.
+/// Replays the cases in a text. The returned tally contains the minimized scripts of those that still fail.
 pub(super) fn replay(servers: &Servers, text: &str) -> Result<Tally, String> {
     let (mut player, mut tally) = (Player::new(servers)?, Tally::default());
-    // A script may name the role and the functions of the ageing.
+    // A script may use the role and the functions that ageing creates.
     Ageing::new(servers, 0, &[])?;
     let lines = Vec::from_iter(text.lines().map(str::trim));
     for case in lines.split(|line| line.starts_with(HEADING)) {
@@ -86,7 +86,7 @@ fn run(name: &str, servers: &Servers, seed: u64, cases: usize, tally: &mut Tally
     Ok(())
 }
 
-/// Replaces each `\age` by steps that PostgreSQL accepts for its table, or by none if the case is not aged.
+/// Replaces each `\age` with ageing steps that PostgreSQL accepts for its table, or removes it if the case is not aged.
 fn with_ageing(
     drawn: Vec<Step>,
     mut ageing: Option<&mut Ageing>,

@@ -1,11 +1,11 @@
-//! A session whose statement may wait for another session.
+//! A session that runs statements in a background thread, so that they can block on another session.
 
 use crate::raw_client::{Message, RawClient, message};
 use crate::side_by_side::rows;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// How often the server is asked whether a statement waits.
+/// The interval between checks whether a statement is blocked.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const CLOSED: &str = "a server closed the connection";
 
@@ -13,7 +13,7 @@ pub(super) struct Session {
     pub pid: String,
     requests: Sender<Vec<u8>>,
     answers: Receiver<Vec<Message>>,
-    /// One that has arrived and was not asked for yet.
+    /// A response that has arrived but has not been consumed.
     answer: Option<Vec<Message>>,
 }
 
@@ -35,12 +35,12 @@ impl Session {
         self.send_messages(message(b'Q', &[statement.as_bytes(), b"\0"].concat()))
     }
 
-    /// Sends messages that the server answers with exactly one ReadyForQuery.
+    /// Sends messages to which the server responds with exactly one ReadyForQuery.
     pub(super) fn send_messages(&mut self, messages: Vec<u8>) -> Result<(), String> {
         self.requests.send(messages).map_err(|_| CLOSED.into())
     }
 
-    /// True as soon as the statement waits for a lock, false as soon as it has ended.
+    /// Returns true as soon as the statement blocks on a lock, or false as soon as it finishes.
     pub(super) fn waits(&mut self, observer: &mut RawClient) -> Result<bool, String> {
         let question = format!("SELECT cardinality(pg_blocking_pids({})) > 0", self.pid);
         while !self.ends_within(POLL_INTERVAL)? {

@@ -1,5 +1,5 @@
-//! What sessions keep between transactions: settings and their sources, roles, prepared statements, sequences, the seed of
-//! `random()`, advisory locks and notifications. It is meant to run with switchovers.
+//! Tests the state that sessions keep between transactions: settings and their sources, roles, prepared statements,
+//! sequences, the seed of `random()`, advisory locks and notifications. It is meant to run with switchovers.
 
 use super::{Ageing, Generator, Servers};
 use crate::dice::Dice;
@@ -21,7 +21,8 @@ const SET_UP: &str = "
 const LOGIN: &str = "SELECT setseed(0.25), nextval('single'), nextval('cached'); SET TimeZone = 'UTC';
     PREPARE p AS SELECT 1";
 
-/// These apply to later logins only. No value is also one that SET gives.
+/// Changes of the role's defaults, which apply only to later logins. Their values differ from all those that SET
+/// assigns.
 const ROLE_CHANGES: &[&str] = &[
     "ALTER ROLE mover {|IN DATABASE postgres} SET work_mem = '{1|2}MB'",
     "ALTER ROLE mover SET lock_timeout = '{71|72}s'",
@@ -54,7 +55,8 @@ const STEPS: &[&str] = &[
     "NOTIFY {news|alerts}, '{d|e}'",
 ];
 
-/// It comes before each step, which therefore begins with no notification on its way.
+/// Queries that show the session's state. They run before each step, so no notification is pending when the step
+/// begins.
 const STATE: &str = "
     SELECT name, setting, reset_val, source FROM pg_settings
         WHERE name IN ('work_mem', 'lock_timeout', 'application_name') ORDER BY 1;
@@ -76,7 +78,8 @@ fn run(servers: &Servers, seed: u64, cases: usize, tally: &mut Tally) -> Result<
             tally.past.push(change);
         }
         if dice.in_hundred(5) {
-            // The server would release them some time after the connection has closed.
+            // Release the locks explicitly: the server would release them only some time after the connection has
+            // closed.
             sessions[number].execute("SELECT pg_advisory_unlock_all()")?;
             sessions[number] = log_in(servers)?;
             tally.past.push(format!("-- session {number} logs in again"));
@@ -103,7 +106,7 @@ fn log_in(servers: &Servers) -> Result<SideBySide, String> {
     Ok(both)
 }
 
-/// Notifications are shown without the sender's process ID.
+/// Returns the rows and notifications of a response, without the sender's process ID.
 fn rows_and_notifications(answer: &[Message]) -> Vec<String> {
     let notifications = answer.iter().filter(|message| message.kind == b'A');
     let notifications =

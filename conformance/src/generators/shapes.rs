@@ -1,7 +1,7 @@
-//! Random shapes for PostGIS's functions and indexes, beside a PostgreSQL of its own that has PostGIS.
+//! Tests the PostGIS functions and indexes with random shapes, against a separate PostgreSQL server that has PostGIS.
 //!
-//! A case asks every question of one list about two shapes. At the end all valid shapes are searched with indexes and
-//! without.
+//! Each case evaluates one list of expressions on two shapes. At the end, all valid shapes are searched with and
+//! without indexes.
 
 mod questions;
 mod random;
@@ -15,7 +15,7 @@ use random::{Space, dimensions, shape};
 
 pub const GENERATOR: Generator = Generator { name: "shapes", cases: 200, run };
 
-/// Cases for each shape that the indexes are searched with.
+/// The number of cases per shape that is used for an index search.
 const CASES_PER_PROBE: usize = 10;
 const CASES_PER_AGEING: usize = 5;
 
@@ -65,7 +65,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Draws until PostGIS calls a shape valid. Each draw tests validation and repair.
+    /// Generates shapes until PostGIS reports one as valid. Each attempt also tests validation and repair.
     fn valid_shape(&mut self, space: Space, dims: &str, depth: usize) -> Result<String, String> {
         loop {
             let shape = shape(&mut self.dice, space, dims, depth);
@@ -126,7 +126,8 @@ impl Run<'_> {
         }
     }
 
-    /// Asks Redoubt alone, which must use its index when it may.
+    /// Compares searches with and without an index, in Redoubt only. Redoubt must use the index when index scans are
+    /// enabled.
     fn search(&mut self) -> Result<(), String> {
         let space = Space::random(&mut self.dice);
         let (dims, depth) = (dimensions(&mut self.dice), self.dice.roll(3));

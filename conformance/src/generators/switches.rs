@@ -1,22 +1,23 @@
-//! The planner's rewrites, switched off at random. No answer may depend on them.
+//! Switches off the planner's rewrites at random. No result may depend on them.
 
 use crate::dice::Dice;
 use crate::raw_client::RawClient;
 use crate::side_by_side::{ask_rows, rows};
 
-/// The settings that switch rewrites. The server is asked, so that a new one is tested at once.
+/// Lists the settings that enable rewrites. The list comes from the server, so a new setting is tested automatically.
 pub const SWITCHES_QUERY: &str = "SELECT name FROM pg_settings WHERE name LIKE 'redoubt.enable%' AND category LIKE 'Query Tuning%' ORDER BY 1";
 
-/// These are switched on whenever others may be off.
+/// Settings that are off by default. They are switched on whenever others may be switched off.
 const OFF_BY_DEFAULT: [&str; 2] = ["enable_partitionwise_join", "enable_partitionwise_aggregate"];
 
-/// Lets seeds take turns with the default batch and with small ones, which end within the generators' small tables.
+/// Sets the batch size for a seed. Seeds alternate between the default and small batches, which end within the
+/// generators' small tables.
 pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), String> {
     const SETTING: &str = "redoubt.batch_rows";
-    // Every third seed has an old directory, and those take turns too.
+    // Every third seed uses an old data directory, so the rotation is shifted to give those seeds every batch size too.
     let Some(batch_rows) = [None, Some(3), Some(1)][((seed + seed / 3) % 3) as usize] else { return Ok(()) };
     let mut client = RawClient::session(servers.our_port);
-    // Earlier releases lack it.
+    // Earlier releases do not have this setting.
     if ask_rows(&mut client, &format!("SELECT 1 FROM pg_settings WHERE name = '{SETTING}'"))?.is_empty() {
         return Ok(());
     }
@@ -24,7 +25,8 @@ pub(super) fn set_batch_rows(servers: &super::Servers, seed: u64) -> Result<(), 
     ask_rows(&mut client, "SELECT pg_reload_conf()").map(drop)
 }
 
-/// It has dice of its own, so that a seed keeps its statements when a switch is added.
+/// Chooses random planner settings. It has its own RNG, so that adding a setting does not change the statements of a
+/// seed.
 pub(super) struct Switches {
     pub names: Vec<String>,
     dice: Dice,
@@ -38,7 +40,8 @@ impl Switches {
         }
     }
 
-    /// Statements that switch off some, or every second time none. PostgreSQL takes them for placeholders.
+    /// Returns statements that switch off random settings, or none half of the time. PostgreSQL accepts the settings as
+    /// placeholders.
     pub(super) fn draw(&mut self) -> String {
         let percent = *self.dice.pick(&[0, 0, 20, 60]);
         let off = self.names.iter().filter(|_| self.dice.in_hundred(percent));
@@ -47,7 +50,7 @@ impl Switches {
         off + &String::from_iter(on.map(|name| format!("SET {name} = on; ")))
     }
 
-    /// Statements that bring back the defaults.
+    /// Returns statements that restore the defaults.
     pub(super) fn reset(&self) -> String {
         self.names
             .iter()

@@ -1,8 +1,8 @@
-//! Every family of types in every place where values are compared.
+//! Tests every family of types in every context in which values are compared.
 //!
-//! A round fills three tables with values of one family, many of them equal but not identical, and asks random
-//! statements under random planner settings. Answers consist of row numbers and counts, because which of several equal
-//! values stands for a group is up to the plan.
+//! A round fills three tables with values of one family, many of them equal but not identical, and runs random
+//! statements under random planner settings. Results consist of row numbers and counts, because the plan determines
+//! which of several equal values represents a group.
 
 mod families;
 mod round;
@@ -19,14 +19,14 @@ use round::Round;
 
 pub const GENERATOR: Generator = Generator { name: "types", cases: FAMILIES.len() * ROUND_CASES * 2, run };
 
-/// Statements over the same tables.
+/// The number of statements that run on the same tables.
 const ROUND_CASES: usize = 40;
 const CASES_PER_AGEING: usize = 20;
-/// Every statement reads the first.
+/// The tables of a round. Every statement reads the first one.
 const TABLES: [&str; 3] = ["a", "b", "c"];
-/// For PostgreSQL, which loses rows where it prunes partitions below a Memoize node.
+/// Settings for PostgreSQL, which loses rows when it prunes partitions below a Memoize node.
 const PLAIN_PLANS: &str = "SET enable_memoize = off; SET enable_partition_pruning = off";
-/// What may be switched off on Redoubt.
+/// The plan methods that may be switched off in Redoubt.
 const METHODS: [&str; 8] =
     ["hashjoin", "mergejoin", "nestloop", "hashagg", "sort", "seqscan", "indexscan", "bitmapscan"];
 
@@ -66,7 +66,8 @@ fn settings(dice: &mut Dice) -> String {
     off.map(|method| format!("SET enable_{method} = off; ")).collect()
 }
 
-/// Asks the row executor, and then DataFusion, which may refuse, and then the query as a view prints it. Returns the text that decided.
+/// Compares a statement with PostgreSQL in the row executor, then in DataFusion (which may reject it), and then as a
+/// deparsed view. Returns the text that determined the outcome, and the outcome.
 fn ask(
     both: &mut SideBySide,
     definitions: &mut Definitions,
@@ -77,7 +78,7 @@ fn ask(
     let theirs = rolled_back(&mut both.theirs, &format!("{role}{statement}"))?;
     let by_rows = format!("{role}{settings}SET redoubt.executor = row; {statement}");
     let ours = rolled_back(&mut both.ours, &by_rows)?;
-    // An index build may meet a duplicate or a key that is too long first.
+    // An index build may hit either a duplicate or an oversized key first.
     let is_too_long =
         |answer| error_of(answer).is_some_and(|error| error.starts_with(PROGRAM_LIMIT_EXCEEDED));
     if (is_too_long(&theirs) || is_too_long(&ours)) && are_both_violations(&theirs, &ours) {
@@ -94,7 +95,7 @@ fn ask(
     if answers == Answers::Same {
         answers = definitions.check(&by_rows, &theirs, sorted_rows)?;
     }
-    // The row executor has to run whatever PostgreSQL does.
+    // The row executor must support every statement that PostgreSQL runs.
     Ok((by_rows, if let Answers::Unsupported(what) = answers { Answers::Different(what) } else { answers }))
 }
 

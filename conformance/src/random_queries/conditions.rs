@@ -1,4 +1,4 @@
-//! Conditions.
+//! Generates random Boolean conditions.
 
 use super::{Kind, ORDERED, RandomQueries, Scope};
 
@@ -6,7 +6,7 @@ const COMPARISONS: &[&str] = &["=", "<", ">", "<=", ">=", "<>", "IS DISTINCT FRO
 const MAYBE_NOT: &[&str] = &["", "NOT "];
 
 impl RandomQueries {
-    /// Something true, false or unknown.
+    /// Returns a random condition, which may be true, false or NULL.
     pub(super) fn condition(&mut self, scope: &Scope, depth: usize) -> String {
         let roll = self.dice.roll(100);
         let deeper = depth + 1;
@@ -61,8 +61,8 @@ impl RandomQueries {
         }
     }
 
-    /// Several things that are all to be equal: columns, those of outer queries too, and numbers, which may contradict each
-    /// other.
+    /// Returns a chain of equalities between columns, including those of outer queries, and constants. The equalities
+    /// may contradict each other.
     fn equalities(&mut self, scope: &Scope) -> String {
         let is_number = |(name, kind): &(String, Kind)| (*kind == Kind::Int).then(|| name.clone());
         let columns: Vec<String> = scope.own.iter().chain(&scope.outer).filter_map(is_number).collect();
@@ -80,11 +80,11 @@ impl RandomQueries {
         format!("({})", parts[..self.dice.between(2, 3) as usize].join(" AND "))
     }
 
-    /// A comparison with the rows of a subquery.
+    /// Returns an IN, ANY or ALL comparison with the rows of a subquery.
     fn membership(&mut self, scope: &Scope, depth: usize, not: &str) -> String {
         let kind = *self.dice.pick(&[Kind::Int, Kind::Text, Kind::Numeric, Kind::Float]);
         let value = self.value(kind, scope, depth);
-        // Another kind of number is cast for the comparison.
+        // The subquery may return another numeric type, which is cast for the comparison.
         let numbers = [Kind::Int, Kind::Numeric];
         let of = if numbers.contains(&kind) { *self.dice.pick(&numbers) } else { kind };
         let query = self.select(scope, depth, &[of]);

@@ -1,8 +1,9 @@
-//! Searches and changes of a table with GIN, GiST and BRIN indexes, extensions' types, collations, policies and rules.
+//! Generates searches and changes of a table with GIN, GiST and BRIN indexes, extension types, collations, policies and
+//! rules.
 
 use super::RandomQueries;
 
-/// `$X` stands for one of the lines under `X`.
+/// The grammar of the statements. `$X` expands to a random line of the rule `X`.
 const GRAMMAR: &[(char, &str)] = &[
     (
         'S',
@@ -19,7 +20,7 @@ const GRAMMAR: &[(char, &str)] = &[
             INSERT INTO documents SELECT d.* FROM gone, document(id + 1000, id + $n) d RETURNING id
          $M",
     ),
-    // A change that only one server gave up would make all later answers differ.
+    // Changes run without a timeout: if only one server cancelled one, all later results would differ.
     ('B', "$O SET LOCAL statement_timeout = 0;"),
     ('M', "VACUUM documents\n ANALYZE documents"),
     ('U', "words, j, p, h, path, title, body, summary, span, host, nick, folded, german"),
@@ -125,7 +126,8 @@ impl RandomQueries {
         self.expanded("$S")
     }
 
-    /// `$d`, `$m` and `$n` are numbers; any other `$` without lines stands for itself.
+    /// Expands a pattern of the grammar. `$d`, `$m` and `$n` are random numbers; any other `$` without a rule is kept
+    /// literally.
     fn expanded(&mut self, pattern: &str) -> String {
         let mut parts = pattern.split('$');
         let mut text = parts.next().unwrap_or_default().to_owned();

@@ -1,4 +1,4 @@
-//! Values.
+//! Generates random scalar expressions.
 
 use super::{Kind, ORDERED, RandomQueries, Scope};
 
@@ -18,7 +18,7 @@ impl RandomQueries {
         }
     }
 
-    /// A column of one of the kinds, sometimes of an outer query.
+    /// Returns a random column of one of these types, sometimes from an outer query.
     fn column(&mut self, scope: &Scope, kinds: &[Kind]) -> Option<String> {
         let outer = self.dice.in_hundred(30);
         let of = |columns: &[(String, Kind)]| -> Vec<String> {
@@ -29,7 +29,7 @@ impl RandomQueries {
         (!found.is_empty()).then(|| self.dice.pick(&found).clone())
     }
 
-    /// A value of a kind; deeper ones are smaller.
+    /// Returns a random expression of a type. The greater `depth` is, the simpler the expression.
     pub(super) fn value(&mut self, kind: Kind, scope: &Scope, depth: usize) -> String {
         let roll = self.dice.roll(100);
         let deeper = depth + 1;
@@ -66,7 +66,7 @@ impl RandomQueries {
         }
     }
 
-    /// A function or operator that yields the kind.
+    /// Returns a function call or operator expression of the given type.
     fn call(&mut self, kind: Kind, scope: &Scope, depth: usize) -> String {
         match kind {
             Kind::Int => self.int_call(scope, depth),
@@ -179,7 +179,7 @@ impl RandomQueries {
         }
     }
 
-    /// An aggregate of the kind over the rows of a scope.
+    /// Returns an aggregate call of the given type over the columns of a scope.
     pub(super) fn aggregate(&mut self, kind: Kind, scope: &Scope) -> String {
         let filter = match self.dice.in_hundred(15) {
             true => format!(" FILTER (WHERE {})", self.condition(scope, 2)),

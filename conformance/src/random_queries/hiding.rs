@@ -1,21 +1,22 @@
-//! Joins with subqueries that merge or leave out rows. The join's condition may tell equal keys apart, and may fail on the
-//! rows that are left out, so it gives another answer if it is moved into the subquery.
+//! Generates joins with subqueries that merge or filter out rows. The join condition may distinguish equal keys, and
+//! may fail on the filtered rows, so the result changes if it is pushed into the subquery.
 //!
-//! Which spelling stands for a group is up to the plan. But `sought` has each spelling once, and no answer shows one.
+//! The plan determines which of several equal values represents a group. But `sought` contains each variant once, and
+//! no result shows the variant.
 
 use super::RandomQueries;
 use super::nesting::SETTINGS;
 use super::views::LOOK_UPS;
 
-/// Makes the tables, after [`super::TABLES`].
+/// SQL that creates the tables. It runs after [`super::TABLES`].
 pub const HIDING_TABLES: &str = include_str!("hiding.sql");
 
-/// The entries whose `given` is a number.
+/// FROM clauses that select the entries whose `given` is a number.
 const NUMBERS: &str = "entries e {WHERE source > 0|WHERE given ~ '^[0-9]' OR upper(lower(given)) = '-'\
     |JOIN sources USING (source) WHERE is_numeric|WHERE source IN (SELECT source FROM sources WHERE is_numeric)\
     |WHERE NOT EXISTS (SELECT FROM sources o WHERE o.source = e.source AND NOT is_numeric)}";
 
-/// Each yields the key `@`, a number as text, and an integer. PostgreSQL pulls none of them up.
+/// Subqueries that return the key `@`, a number as text, and an integer. PostgreSQL pulls none of them up.
 const SUBQUERIES: &[&str] = &[
     "SELECT DISTINCT @, given, {0|source} FROM <numbers>",
     "SELECT DISTINCT ON (@) @, given, id FROM {entries|<numbers>} ORDER BY @, id DESC",
@@ -33,11 +34,12 @@ const EQUAL: &str = "{s.key = w.@|s.key = w.@|s.key BETWEEN w.@ AND w.@|s.key = 
 const IDENTICAL: &str =
     "{s.key::text = w.@::text|s.key = w.@ AND {s.key::text = w.@::text|concat(s.key) = concat(w.@)}}";
 const CAST: &str = "{| AND s.given::{int|numeric} {=|=|<=} w.number}";
-/// In an EXISTS that is no join, the condition is on the subquery alone, and PostgreSQL moves it too.
+/// Forces EXISTS to become a join. Otherwise the condition applies to the subquery alone, and PostgreSQL pushes it down
+/// too.
 const AS_JOIN: &str = "SET LOCAL redoubt.enable_sublink_joins = on;";
 
 impl RandomQueries {
-    /// A statement, with settings that end with it.
+    /// Returns a join with such a subquery, preceded by SET LOCAL commands.
     pub fn over_hidden_rows(&mut self) -> String {
         let settings = if self.dice.in_hundred(50) { LOOK_UPS } else { *self.dice.pick(SETTINGS) };
         let [one, other] = [(); 2].map(|()| self.dice.pick(SUBQUERIES).replace("<numbers>", NUMBERS));

@@ -1,17 +1,17 @@
-//! Joins with USING and NATURAL over columns of unequal types, nested and with aliases. The queries name a merged column
-//! in one clause and a column that it was merged from in another.
+//! Generates USING and NATURAL joins over columns of different types, nested and with aliases. The queries refer to a
+//! merged column in one clause and to one of its input columns in another.
 
 use super::RandomQueries;
 
 const MAX_DEPTH: usize = 2;
-/// Every table has a number, a string and a time under these names.
+/// The names of the number, string and time columns that every table has.
 const SHARED: [&str; 3] = ["n", "s", "d"];
 
-/// Queries over `@from`. `@a` and `@b` are columns of the same name, and `@c` is any column.
+/// Query templates over `@from`. `@a` and `@b` are columns with the same name, and `@c` is any column.
 ///
-/// Which of several equal values stands for a group is up to the plan, so `@x` shows the output column `x` in a form
-/// that is the same for all of them. `@cast` is a type with a modifier that suits `@a`. An aggregate's ties are broken by
-/// a concatenation, because PostgreSQL 18 can ignore a key that is only a cast of the `citext` key before it.
+/// The plan determines which of several equal values represents a group, so `@x` shows the output column `x` in a form
+/// that is the same for all of them. `@cast` is a type with a modifier that suits `@a`. An aggregate's ties are broken
+/// by a concatenation, because PostgreSQL 18 can ignore a key that is only a cast of the `citext` key before it.
 #[rustfmt::skip]
 const QUERIES: &[&str] = &[
     "SELECT * FROM @from",
@@ -32,22 +32,22 @@ const QUERIES: &[&str] = &[
     "SELECT @row::text FROM @from",
 ];
 
-/// A FROM item and what can be named in it.
+/// A FROM item, with the names that are visible in it.
 #[derive(Default)]
 struct Joined {
     text: String,
-    /// The names of its columns, some of which may be there twice.
+    /// The names of its columns, which may contain duplicates.
     columns: Vec<String>,
     /// The relations that can qualify a column, each with its columns.
     relations: Vec<(String, Vec<String>)>,
 }
 
 impl Joined {
-    /// Every unambiguous way to name a column that is called so.
+    /// Returns every unambiguous reference to a column with this name.
     fn references(&self, name: &str) -> Vec<String> {
         let qualified = self.relations.iter().filter(|(_, columns)| has_once(columns, name));
         let qualified = qualified.map(|(relation, _)| format!("{relation}.{name}"));
-        // The bare name is the merged column, so it comes as often as all others together.
+        // The unqualified name refers to the merged column, so it gets the same weight as all qualified names together.
         let bare = if has_once(&self.columns, name) { self.relations.len() } else { 0 };
         qualified.chain(std::iter::repeat_n(name.to_owned(), bare)).collect()
     }
@@ -58,13 +58,13 @@ fn has_once(columns: &[String], name: &str) -> bool {
 }
 
 impl RandomQueries {
-    /// A query whose rows may come in any order.
+    /// Returns a query over merged columns whose rows may be in any order.
     pub(super) fn over_merged_columns(&mut self) -> String {
         let template = *self.dice.pick(QUERIES);
         self.merged_query(template)
     }
 
-    /// A query whose ORDER BY decides the place of every row.
+    /// Returns a query over merged columns whose ORDER BY fully determines the order of its rows.
     pub(super) fn ordered_by_merged_columns(&mut self) -> String {
         self.merged_query("SELECT @a {|AS x|AS @name} FROM @from ORDER BY @b {|DESC}, @a::text")
     }
@@ -84,7 +84,8 @@ impl RandomQueries {
             "s" => ("lower(x::text)", "varchar(5)"),
             _ => ("x::timestamp", "timestamp(0)"),
         };
-        // An unmatched join's row is a row of NULLs here and in PostgreSQL 15, but NULL in 18. The outermost join is never unmatched.
+        // The whole-row value of an unmatched join is a row of NULLs in Redoubt and PostgreSQL 15, but NULL in 18. The
+        // outermost join is never unmatched.
         let row = match from.relations.as_slice() {
             [(outermost, _)] => outermost,
             _ => &c,
@@ -92,7 +93,7 @@ impl RandomQueries {
         let words = [("@from", &*from.text), ("@name", name), ("@cast", cast), ("@row", row), ("@x", shown)];
         let words = words.into_iter().chain([("@a", &*a), ("@b", &*b), ("@c", &*c)]);
         let query = words.fold(self.dice.choose(template), |text, (word, value)| text.replace(word, value));
-        // Without this setting, Redoubt accepts some of the groupings that PostgreSQL refuses.
+        // Without this setting, Redoubt accepts some of the groupings that PostgreSQL rejects.
         format!("SET LOCAL redoubt.strict = on; {query}")
     }
 

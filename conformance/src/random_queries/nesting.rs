@@ -1,14 +1,15 @@
-//! Queries for the planner's transformations: little but integer columns, in subqueries of every kind within each other,
-//! which refer to any level around them. Their conditions often hold, so that a lost reference shows in the rows.
+//! Generates queries that exercise the planner's transformations: nested subqueries of every kind, mostly over integer
+//! columns, that refer to any enclosing level. Their conditions are often true, so that a lost reference changes the
+//! result.
 
 use super::RandomQueries;
 
-/// Of two integer columns and a few rows.
+/// Tables with two integer columns and a few rows.
 pub(super) const TABLES: &[&str] = &["s1", "s2", "s3", "parts", "elder", "both_sides"];
 const OPERATORS: &[&str] = &["=", "=", "=", "=", "<", ">=", "<>"];
 const MAX_DEPTH: usize = 3;
 
-/// PostgreSQL takes ours for a placeholder.
+/// Planner settings to choose from. PostgreSQL accepts Redoubt's own setting as a placeholder.
 pub(super) const SETTINGS: &[&str] = &[
     "",
     "",
@@ -23,19 +24,20 @@ pub(super) const SETTINGS: &[&str] = &[
 ];
 
 impl RandomQueries {
-    /// With settings that end with it.
+    /// Returns a statement with nested subqueries, preceded by SET LOCAL commands.
     pub(super) fn nested(&mut self) -> String {
         let settings = self.dice.pick(SETTINGS).replace("SET", "SET LOCAL");
         let statement = match self.dice.roll(20) {
             0..3 => self.change(),
-            // A view is stored as text, which has to mean the same.
+            // A view is stored as text, which must have the same meaning as the query.
             3 | 4 => format!("CREATE VIEW v (x, y) AS {}; TABLE v; DROP VIEW v", self.two_columns(&[], 0)),
             _ => self.two_columns(&[], 0),
         };
         format!("{settings} {statement}")
     }
 
-    /// Changes a fresh copy of a table and shows it. New values do not depend on which row of a join is met first.
+    /// Returns statements that change a fresh copy of a table and then show it. The new values do not depend on which
+    /// row of a join comes first.
     fn change(&mut self) -> String {
         let (table, name) = (*self.dice.pick(&["scratch", "scratch_parts"]), self.name());
         let own = [format!("{name}.a"), format!("{name}.b")];
@@ -118,7 +120,7 @@ impl RandomQueries {
         }
     }
 
-    /// A FROM item and its columns.
+    /// Returns a random join tree and its columns.
     fn joined(&mut self, outer: &[String], depth: usize) -> (String, Vec<String>) {
         let (mut text, mut own) = self.relation(outer, &[], depth);
         for _ in 0..self.dice.roll(MAX_DEPTH - depth.min(2)) {
@@ -214,7 +216,7 @@ impl RandomQueries {
         let (column, operator) = (self.dice.pick(own).clone(), *self.dice.pick(OPERATORS));
         let (not, quantifier) = (*self.dice.pick(&["", "", "NOT "]), *self.dice.pick(&["ANY", "ANY", "ALL"]));
         let roll = self.dice.roll(if depth < MAX_DEPTH { 20 } else { 10 });
-        // Often the subquery does not know this level, which makes it a join.
+        // Often the subquery does not refer to this level, so that it can become a join.
         let visible = if self.dice.in_hundred(50) { [own, outer].concat() } else { outer.to_vec() };
         match roll {
             0 => format!("{column} IS {not}NULL"),

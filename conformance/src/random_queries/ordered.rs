@@ -1,16 +1,17 @@
-//! Queries whose ORDER BY decides the place of every row. They sort by columns that joins and conditions make equal, over
-//! inputs that are sorted already, so that the planner sorts by other columns or not at all.
+//! Generates queries whose ORDER BY fully determines the order of their rows. They sort by columns that joins and
+//! conditions make equal, over inputs that are already sorted, so that the planner sorts by other columns or not at
+//! all.
 
 use super::RandomQueries;
 use super::nesting::SETTINGS;
 
-/// With the integer columns `a` and `b`.
+/// Tables with the integer columns `a` and `b`.
 const TABLES: &[&str] = &["t1", "t2", "s1", "s2", "parts", "elder"];
-/// PostgreSQL takes these for placeholders.
+/// Settings that select the executor. PostgreSQL accepts them as placeholders.
 const EXECUTORS: &[&str] = &["executor = row", "executor = datafusion", "datafusion_above_cost = 0"];
 
 impl RandomQueries {
-    /// One whose rows have to come in the same order on every server.
+    /// Returns a query whose rows must be in the same order on every server.
     pub(crate) fn ordered(&mut self) -> String {
         if self.dice.in_hundred(10) {
             return self.ordered_by_merged_columns();
@@ -51,7 +52,8 @@ impl RandomQueries {
         )
     }
 
-    /// FROM and WHERE, and the values to choose from. Those in conditions are there twice.
+    /// Returns FROM and WHERE clauses, and the values that can be selected from them. Values used in join conditions
+    /// are listed twice.
     fn linked(&mut self) -> (String, Vec<String>) {
         let (mut from, mut columns) = self.sorted_input();
         let mut conditions = vec!["true".to_string()];

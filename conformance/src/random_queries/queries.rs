@@ -1,8 +1,8 @@
-//! Whole queries and what stands in FROM.
+//! Generates whole SELECT queries and their FROM clauses.
 
 use super::{COLUMNS, Kind, RandomQueries, Scope};
 
-/// `#` stands for an integer, `%` for a numeric.
+/// Templates of window function calls. `#` stands for an integer expression, and `%` for a numeric one.
 #[rustfmt::skip]
 const WINDOW_FUNCTIONS: &[&str] = &[
     "row_number()", "rank()", "dense_rank()", "percent_rank()", "cume_dist()", "ntile(3)", "lag(#)", "lead(#, 2, -1)",
@@ -19,7 +19,7 @@ const FRAMES: &[(&str, &str)] = &[
 ];
 
 impl RandomQueries {
-    /// A query that yields these kinds; `outer` is what it may refer to outside of itself.
+    /// Returns a SELECT with result columns of these types. `outer` has the columns of the enclosing queries.
     pub(super) fn select(&mut self, outer: &Scope, depth: usize, kinds: &[Kind]) -> String {
         let (from, scope) = self.from(outer, depth);
         let condition = match self.dice.in_hundred(75) {
@@ -45,7 +45,7 @@ impl RandomQueries {
         }
     }
 
-    /// Outer joins in a row over tables of very different sizes, which invites the planner to reorder them.
+    /// Returns a chain of outer joins over tables of very different sizes, which the planner is likely to reorder.
     pub(super) fn join_chain(&mut self) -> String {
         const ITEMS: &[&str] = &[
             "t1",
@@ -108,7 +108,7 @@ impl RandomQueries {
     fn windowed(&mut self, rows: &str, scope: &Scope, kinds: &[Kind]) -> String {
         let mut results: Vec<String> = kinds.iter().map(|kind| self.value(*kind, scope, 0)).collect();
         let partition = self.dice.pick(&scope.own).0.clone();
-        // Rows that are equal in all of these cannot be told apart, whichever comes first.
+        // Rows that are equal in all these columns are indistinguishable, so their order does not affect the result.
         let order: Vec<&str> =
             scope.own.iter().filter(|(_, kind)| *kind != Kind::Json).map(|(name, _)| name.as_str()).collect();
         let order = order.join(", ");
@@ -121,7 +121,7 @@ impl RandomQueries {
         format!("SELECT {} FROM {rows}", results.join(", "))
     }
 
-    /// A FROM clause and the columns it brings.
+    /// Returns a random FROM clause and the scope of its columns.
     pub(super) fn from(&mut self, outer: &Scope, depth: usize) -> (String, Scope) {
         let (mut text, mut columns) = self.item(depth);
         for joins in 0..self.dice.roll(if depth < 2 { 3 } else { 2 }) {
@@ -168,7 +168,8 @@ impl RandomQueries {
         (text, outer.inside(columns))
     }
 
-    /// Joins a second item by a column of the same name and kind, if the two have one. Returns the merged column too.
+    /// Joins a second item USING a column with the same name and type, if the two have one. Also returns the merged
+    /// column.
     fn join_using(
         &mut self,
         left: &[(String, Kind)],
@@ -196,7 +197,7 @@ impl RandomQueries {
             query = format!("WITH w{name} AS MATERIALIZED ({query}) SELECT * FROM w{name}");
         }
         let item = match self.dice.in_hundred(30) {
-            // Planned as a part of the query around it.
+            // The planner can pull this form up into the enclosing query.
             true => format!("({query}) {name}(c0)"),
             false => {
                 let limit = self.dice.between(1, 3);
@@ -210,7 +211,7 @@ impl RandomQueries {
         (join, vec![(format!("{name}.c0"), kind)])
     }
 
-    /// A table, a subquery, a function or a VALUES list.
+    /// Returns a random FROM item and its columns: a table, a subquery, a function or a VALUES list.
     fn item(&mut self, depth: usize) -> (String, Vec<(String, Kind)>) {
         let name = self.name();
         match self.dice.roll(100) {

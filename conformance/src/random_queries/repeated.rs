@@ -1,15 +1,15 @@
-//! One statement several times with other values: as text, which makes the server keep a plan, or prepared with
+//! Repeats one statement with different values: either as text, which makes the server cache a plan, or prepared with
 //! parameters of every integer type.
 
 use super::{Kind, RandomQueries, Scope};
 
 const INTEGERS: &[&str] = &["smallint", "integer", "bigint"];
-/// What the values are compared as.
+/// The types to which values are cast for the comparison.
 const COMPARED: &[&str] = &["smallint", "integer", "bigint", "numeric", "oid", "oid", "regclass", "regtype"];
 const EXECUTIONS: usize = 3;
 
 impl RandomQueries {
-    /// The statements, the first one last.
+    /// Returns the statements that repeat one query, in reverse order.
     pub(super) fn repeated(&mut self) -> Vec<String> {
         let query = self.with_parameters();
         let prepared = self.dice.in_hundred(50).then(|| self.name());

@@ -1,11 +1,11 @@
-//! Nested queries with parameters, and with what a planner may confuse: NULL and false, equal calls on two levels, and
-//! results that are kept from one outer row or round of a recursion to the next.
+//! Generates nested queries with parameters, and with constructs that a planner may get wrong: NULL versus false,
+//! identical calls on two levels, and results cached from one outer row or recursion step to the next.
 
 use super::RandomQueries;
 use super::nesting::TABLES;
 
 impl RandomQueries {
-    /// A SELECT of two integers. It may mention the integers `$1` and `$2` and the array `$3`.
+    /// Returns a SELECT of two integers. It may use the integer parameters `$1` and `$2` and the array `$3`.
     pub fn parameterized(&mut self) -> String {
         self.is_varied = true;
         let depth = 1 + self.dice.roll(2);
@@ -14,7 +14,8 @@ impl RandomQueries {
         query
     }
 
-    /// `rows` is FROM and WHERE, which deliver the columns `own`.
+    /// Returns a SELECT of two integers with one of these constructs. `rows` is the FROM and WHERE clauses, which
+    /// provide the columns `own`.
     pub(super) fn varied_select(&mut self, own: &[String], outer: &[String], rows: &str) -> String {
         let (a, b, far) = (self.dice.pick(own), self.dice.pick(own), self.operand(outer));
         let table = self.dice.pick(TABLES);
@@ -54,7 +55,7 @@ impl RandomQueries {
         }
     }
 
-    /// A condition that may be NULL, false or true for a column that is NULL.
+    /// Returns a condition that may be NULL, false or true when a column is NULL.
     pub(super) fn null_test(&mut self, own: &[String], outer: &[String], depth: usize) -> String {
         let (column, other) = (self.dice.pick(own), self.operand(&[own, outer].concat()));
         let (operator, quantifier) =

@@ -1,15 +1,17 @@
-//! Outer joins over what views are made of: computed columns, whole rows, joins and UNION ALL, within each other.
+//! Generates outer joins over the typical contents of views, nested in each other: computed columns, whole rows, joins
+//! and UNION ALL.
 
 use super::RandomQueries;
 use super::nesting::{SETTINGS, TABLES};
 
 const MAX_DEPTH: usize = 2;
-/// The tables are so small that look-ups for each outer row pay only if rows are dear.
+/// Settings that favour an index lookup for each outer row. The tables are so small that lookups only pay off if rows
+/// are expensive.
 pub(super) const LOOK_UPS: &str = "SET cpu_tuple_cost = 50; SET enable_hashjoin = off; SET enable_mergejoin = off; \
                         SET redoubt.executor = row;";
 
 impl RandomQueries {
-    /// A statement, with settings that end with it.
+    /// Returns a statement over view-like subqueries, preceded by SET LOCAL commands.
     pub fn over_views(&mut self) -> String {
         if self.dice.in_hundred(20) {
             return self.over_merged_columns();
@@ -37,7 +39,7 @@ impl RandomQueries {
         format!("{} {statement}", settings.replace("SET", "SET LOCAL"))
     }
 
-    /// A FROM item and its columns.
+    /// Returns a join of view-like subqueries, and its columns.
     fn views_joined(&mut self, depth: usize) -> (String, Vec<String>) {
         let (mut text, mut own) = self.view(&[], depth);
         for _ in 0..self.dice.roll(2) + usize::from(depth == 0) {

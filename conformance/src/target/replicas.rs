@@ -1,4 +1,4 @@
-//! Redoubt with a reader, and with a standby or with switchovers.
+//! Starts Redoubt with a reader, and with either a standby or a switchover proxy.
 
 use super::{Kind, Target, run};
 use crate::Switchovers;
@@ -6,15 +6,17 @@ use crate::generators::ReplicaPorts;
 use crate::ports::unused_port;
 use std::process::Command;
 
-/// A busy machine must cause no failover.
+/// The arguments of a cluster with one reader. The timeouts are long, so that a busy machine causes no failover.
 const WRITER_ARGUMENTS: &str = "--processes --readers=1 --copies=1 -carchive_mode=on \
     -credoubt.writer_lease_ms=120000 -credoubt.reader_timeout_s=600";
 
 impl Target {
-    /// The ports that [`Target::start_with_replicas`] needs: the cluster address, the reader address and two instances.
+    /// The number of ports that [`Target::start_with_replicas`] needs: the cluster address, the reader address and two
+    /// instances.
     pub const PORTS_WITH_READER: u16 = 4;
 
-    /// Starts on a fresh directory, with a reader. Returns a proxy that switches over once in about `interval` requests.
+    /// Starts the server on a fresh directory, with a reader. Returns a proxy that switches over about once in
+    /// `interval` requests.
     pub fn start_with_switchovers(&mut self, seed: u64, interval: usize) -> Result<Switchovers, String> {
         let Kind::Redoubt(binary) = &self.kind else { return Err("only Redoubt switches over".into()) };
         let binary = binary.clone();
@@ -26,7 +28,8 @@ impl Target {
             .map_err(|error| format!("the proxy: {error}"))
     }
 
-    /// Starts on a fresh directory, with a reader. Returns a standby of it too, which ends when it is dropped.
+    /// Starts the server on a fresh directory, with a reader and a standby. Returns the standby, which stops on drop,
+    /// and the ports of both.
     pub fn start_with_replicas(&mut self) -> Result<(Target, ReplicaPorts), String> {
         let Kind::Redoubt(binary) = &self.kind else { return Err("only Redoubt gets replicas".into()) };
         let (binary, home) = (binary.clone(), self.home.join("standby"));

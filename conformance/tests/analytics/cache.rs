@@ -1,16 +1,16 @@
-//! The column cache: it is used, it stays within its size, and no snapshot sees other rows through it.
+//! Tests that the column cache is used, stays within its size, and never changes the rows that a snapshot sees.
 
 use crate::{Random, answers};
 use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
 use std::time::{Duration, Instant};
 
-/// Three stretches. Each form of packing, with and without NULL.
+/// A table of three row groups, with a column for each encoding, with and without NULLs.
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, small int2, big int8, price numeric(12,2), mixed numeric, day date,
         kind char(6), word text, note text) WITH (autovacuum_enabled = off);
     INSERT INTO t SELECT g, nullif(g % 7, 3), g::int8 * g * g, nullif(g % 5000, 17) * 1.01, round(g / 7.0, g % 3),
         date '2000-01-01' + g / 20, 'k' || nullif(g % 5, 0), (g % 11)::text, 'né ' || md5(g::text) || md5(g || '')
     FROM generate_series(1, 20000) g; ANALYZE t";
-/// No stretch fits the memory.
+/// A cache size at which no row group fits in memory, so that the cache file is used.
 const IN_FILE: &str = "-credoubt.column_cache=100kB";
 const COLUMNS: &str = "SET redoubt.executor = datafusion;";
 
@@ -46,14 +46,15 @@ fn only_changed_blocks_are_read_again() {
     check("SELECT redoubt_prewarm('t')", "19998|19999", 0);
     server.psql("TRUNCATE t; INSERT INTO t VALUES (5)");
     assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(*), max(id) FROM t")), "1|5");
-    // The old storage has a row with its own counters until it is freed, which may be at any moment.
+    // The table's old storage has its own row of counters until it is freed, which may happen at any time.
     let of_new_storage = "SELECT blks_hit, blks_read FROM redoubt_column_cache() WHERE relid = 't'::regclass AND blks_cached = 1";
     assert_eq!(server.psql(of_new_storage), "0|1");
     let error = server.try_psql("CREATE ROLE plain; SET ROLE plain; SELECT redoubt_prewarm('t')");
     assert!(error.is_err_and(|error| error.contains("permission denied for table t")));
 }
 
-/// Each column is renewed by the scans that read it, and then serves beside those of other scans.
+/// Each column is refreshed by the scans that read it, and can then be combined with columns that other scans
+/// refreshed.
 #[test]
 fn changed_blocks_are_spliced_into_the_columns() {
     let server = start(&[]);
@@ -79,7 +80,8 @@ fn an_idle_server_renews_what_was_scanned() {
     let query = format!("{COLUMNS} SELECT count(*), sum(price) FROM t");
     server.psql(&query);
     let deadline = Instant::now() + Duration::from_secs(120);
-    // Stretches are renewed in order, but any may be passed over while this asks: then it tries again.
+    // Row groups are refreshed in order, but any of them may be skipped while this test polls. In that case it tries
+    // again.
     for round in 0.. {
         server.psql(&format!(
             "UPDATE t SET price = price + 1 WHERE id % 1000 = 0;
@@ -150,7 +152,7 @@ fn the_file_has_what_the_memory_has_no_room_for() {
     assert_eq!(server.psql(&format!("{COLUMNS} SELECT count(note), sum(small) FROM t")), "20000|51427");
     assert_eq!(cached(&server, "blks_hit"), blocks);
 
-    // The file has no name, but its process has it open.
+    // The file is unlinked, but the server still has it open.
     let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("its files").flatten();
     let is_it =
         |path: &_| std::fs::read_link(path).is_ok_and(|to| to.to_string_lossy().contains("pgsql_tmp0."));
@@ -174,7 +176,7 @@ fn serializable_scans_meet_concurrent_writes() {
     assert_eq!(cached(&server, "blks_hit"), 0);
 }
 
-/// Sessions with old snapshots and open changes fill the cache for each other.
+/// Sessions with old snapshots and uncommitted changes share the cache, and each must still see its own rows.
 #[test]
 fn every_snapshot_sees_its_own_rows() {
     [start(&[]), start(&[IN_FILE])].into_iter().for_each(|server| change_and_compare(server, 400));
@@ -190,7 +192,7 @@ fn change_and_compare(server: Server, steps: usize) {
     let mut random = Random(1);
     for step in 0..steps {
         let who = random.below(3);
-        // Each changes rows of its own, and so never waits.
+        // Each session changes its own rows, so it never blocks.
         let own = format!("id % 3 = {who} AND id / 6 % {} = {step}", 400 + random.below(3000));
         let change = match random.below(12) {
             0 => "COMMIT; BEGIN ISOLATION LEVEL REPEATABLE READ".into(),
@@ -238,7 +240,7 @@ const QUERIES: &[&str] = &[
     "SELECT count(*) FROM t WHERE day >= '2001-01-01' AND day < date '2001-01-01' + interval '13 months' AND price > 17.17",
     "SELECT count(*) FROM t WHERE kind IN ('k1', 'k2 ') OR word NOT IN ('1', '2') AND note LIKE 'n%ab%1'",
     "SELECT substr(note, 2, 3), kind::text || '.', max(length(note)) FROM t WHERE note NOT LIKE '%00%' GROUP BY 1, 2",
-    // A dictionary has values of rows that the condition has left out.
+    // A dictionary also contains the values of rows that the condition filters out.
     "SELECT sum(100 / word::int) FROM t WHERE word <> '0'",
     "SELECT sum(100 / word::int) FROM t",
     "SELECT sum(id * id * small) FROM t",
@@ -260,7 +262,7 @@ const QUERIES: &[&str] = &[
     "SELECT id FROM t ORDER BY big LIMIT 0",
     "SELECT extract(YEAR FROM day), extract(dow FROM day + id % 2), extract(second FROM id % 2 * interval '0.5 s'), count(*)
         FROM t GROUP BY 1, 2, 3",
-    // Through the years around 1 BC, and before and behind midnight.
+    // These cover the years around 1 BC, and times before and after midnight.
     "SELECT extract(year FROM d), extract(Quarter FROM d), extract(month FROM d), extract(day FROM d)
         FROM (SELECT day - 730600 + small FROM t) s (d)",
     "SELECT extract(year FROM s), extract(day FROM s), extract(hour FROM s), extract(minute FROM s)
@@ -288,7 +290,7 @@ fn compare_executors(server: Server) {
     }
 }
 
-/// Not the many rows that the first join leaves of the large table.
+/// The hash table must not be built from the many rows of the large table that remain after the first join.
 #[test]
 fn the_hash_table_of_a_join_by_two_keys_has_the_few_rows() {
     let server = start(&[]);
@@ -318,7 +320,7 @@ fn parts_below_the_row_executor_run_by_columns() {
         ("SELECT (SELECT count(small) FROM t)", true, "17143"),
         ("SELECT sum(count(*)) OVER () FROM t GROUP BY word LIMIT 1", true, "20000"),
         ("SELECT pg_size_pretty(sum(id)) FROM t", false, "191 MB"),
-        // Rows that nobody asks for would fail.
+        // These would fail on rows that the query does not need.
         ("SELECT id FROM t WHERE 9 / (9 - id) > 0 LIMIT 1", false, "1"),
         ("SELECT EXISTS (SELECT FROM t WHERE 9 / (9 - id) > 0)", false, "t"),
     ] {

@@ -1,7 +1,7 @@
-//! Aggregates and joins over a million rows, in the row executor and in DataFusion, against PostgreSQL's answers.
+//! Tests aggregates and joins over a million rows, in the row executor and in DataFusion, against PostgreSQL's results.
 //!
-//! `conformance/analytics/tables.sql` makes the same tables on every server by arithmetic; `queries.out` and
-//! `errors.out` are what PostgreSQL 15.18 answered (`psql -X -q -At`, C collation) to the scripts of those names.
+//! `conformance/analytics/tables.sql` computes the same tables on every server. `queries.out` and `errors.out` are the
+//! output of PostgreSQL 15.18 (`psql -X -q -At`, C collation) for the scripts with those names.
 
 mod cache;
 mod order;
@@ -23,7 +23,7 @@ fn text(name: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// A server with the tables, and the port of its metrics.
+/// Starts a server and creates the tables. Returns the server and its metrics port.
 fn start(name: &str) -> (Server, u16) {
     let port = unused_port();
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
@@ -32,7 +32,7 @@ fn start(name: &str) -> (Server, u16) {
     (server, port)
 }
 
-/// Runs a script through psql with some settings; what it prints, errors where they occurred.
+/// Runs a script through psql with the given settings. Returns its output and its error messages.
 fn run(server: &Server, settings: &[&str], name: &str) -> String {
     let mut command = server.psql_command();
     let options: Vec<String> = settings.iter().map(|setting| format!("-c {setting}")).collect();
@@ -41,12 +41,12 @@ fn run(server: &Server, settings: &[&str], name: &str) -> String {
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{name}: {errors}\n{}", server.log_tail());
-    // Lines of errors begin with the script's place.
+    // Strip the script's path and line number from each error line.
     let errors = errors.lines().map(|line| line.split_once(": ").map_or(line, |(_, message)| message));
     text + &errors.map(|line| format!("{line}\n")).collect::<String>()
 }
 
-/// The statements of a script; none has a semicolon in it.
+/// Splits a script into statements. No statement may contain a semicolon.
 fn statements(name: &str) -> Vec<String> {
     let script = text(name);
     let lines: Vec<&str> = script.lines().filter(|line| !line.starts_with("--")).collect();
@@ -54,7 +54,7 @@ fn statements(name: &str) -> Vec<String> {
     statements.split(';').map(|statement| statement.trim().to_string()).filter(|s| !s.is_empty()).collect()
 }
 
-/// How many parts of plans DataFusion has run.
+/// Returns the number of subplans that DataFusion has run.
 fn ran_in_datafusion(port: u16) -> u64 {
     let [count] =
         metrics(port, ["redoubt_datafusion_subtrees_total"]).unwrap_or_else(|error| panic!("{error}"));
@@ -90,7 +90,7 @@ fn a_million_rows_in_both_executors() {
     check_memory_bound(&server);
 }
 
-/// One query in twelve, whose answers must follow one another in PostgreSQL's output.
+/// Runs every twelfth query, and checks that the results appear in the same order in PostgreSQL's output.
 fn check_slice_of_queries(server: &Server) {
     let (expected, mut settings) = (format!("\n{}", text("queries.out")), String::new());
     let mut rest = expected.as_str();
@@ -109,18 +109,18 @@ fn check_slice_of_queries(server: &Server) {
 fn a_million_rows_in_the_chosen_executor() {
     let (server, _) = start("analytics-chosen");
     check_slice_of_queries(&server);
-    // Left to choose, the planner gives away what is large.
+    // When it may choose, the planner runs large queries in DataFusion.
     let large = "SELECT kind, sum(id) FROM facts GROUP BY kind";
     assert!(server.psql(&format!("EXPLAIN {large}")).contains("DataFusion"));
     let small = "SELECT region, count(*) FROM dims GROUP BY region";
     assert!(!server.psql(&format!("EXPLAIN {small}")).contains("DataFusion"));
 
-    // The subquery alone runs there, and has to deliver its rows cast.
+    // Only the subquery runs in DataFusion, which has to cast its rows.
     let cast = "SELECT count(*) FROM dims WHERE weight NOT IN (SELECT grp FROM facts GROUP BY grp)";
     assert!(server.psql(&format!("EXPLAIN {cast}")).contains("DataFusion"));
     assert_eq!(server.psql(cast), "1385");
 
-    // By rows this would read the facts 2,000 times.
+    // The row executor would read `facts` 2,000 times for this.
     let correlated = "SELECT sum((SELECT count(*) FROM facts f WHERE f.grp = d.grp)) FROM dims d";
     assert!(!server.psql(&format!("EXPLAIN {correlated}")).contains("SubPlan"));
     assert_eq!(server.psql(correlated), "1000000");
@@ -139,13 +139,13 @@ fn a_million_rows_in_the_chosen_executor() {
         "errors of DataFusion",
     );
 
-    // Snapshots: what this transaction has done shows, what it has taken back does not.
+    // Snapshots: the transaction's own changes are visible, and those that it rolled back are not.
     let changes = "SET redoubt.executor = row; BEGIN; DELETE FROM facts WHERE id <= 10; SAVEPOINT s; \
         DELETE FROM facts WHERE id <= 20; ROLLBACK TO s; UPDATE facts SET grp = -1 WHERE id = 11; \
         SET LOCAL redoubt.executor = datafusion; SELECT count(*), min(id), min(grp) FROM facts; ROLLBACK";
     assert_eq!(server.psql(changes), "999990|11|-1");
 
-    // ANALYZE shows what ran; a statement that takes too long ends.
+    // EXPLAIN ANALYZE shows what ran, and a statement that takes too long is cancelled.
     let sql = "SET redoubt.executor = datafusion; EXPLAIN (ANALYZE, COSTS off, TIMING off, SUMMARY off) \
         SELECT count(*) FROM facts WHERE grp < 500";
     let plan = server.psql(sql);
@@ -162,7 +162,7 @@ fn a_million_rows_in_the_chosen_executor() {
     }
 }
 
-/// What can spill does, what cannot fails, and the server goes on.
+/// Checks that operators spill when they can and fail when they cannot, and that the server keeps running.
 fn check_memory_bound(server: &Server) {
     let few = "SET redoubt.executor = datafusion; SET redoubt.datafusion_mem = '8MB';";
     let sql = format!("{few} SELECT count(*), sum(n) FROM (SELECT id, count(*) n FROM facts GROUP BY id) s");
@@ -174,7 +174,8 @@ fn check_memory_bound(server: &Server) {
     assert!(error.contains("out of memory"), "{error}");
     assert_eq!(server.psql("SELECT 1"), "1");
 
-    // Chosen by an estimate that was wrong (one row in 200 where it is all of them), it is left to the rows.
+    // DataFusion is chosen because of a wrong estimate (one row in 200, when all rows match), so the query falls back
+    // to the row executor.
     let sql =
         "SELECT max(n) FROM (SELECT rank() OVER (ORDER BY id) n FROM facts WHERE id % 1 = id % 1 + 0) s";
     let few = "SET redoubt.datafusion_mem = '8MB'; SET redoubt.datafusion_above_cost = 0;";
@@ -203,7 +204,7 @@ fn a_nested_loop_spills_whatever_its_inner_side_is() {
     }
 }
 
-/// What cannot run there says so by name, and nothing falls back.
+/// A query that cannot run in DataFusion fails with an error that names the construct, and does not fall back.
 #[test]
 fn what_datafusion_cannot_run_is_refused() {
     let server = Server::start(&scratch_dir("analytics-refused").join("data"));
@@ -245,13 +246,13 @@ fn what_datafusion_cannot_run_is_refused() {
         assert!(error.contains(what) && error.contains("in DataFusion"), "{sql}: {error}");
         server.psql(&format!("BEGIN; SET LOCAL redoubt.executor = auto; {sql}; ROLLBACK"));
     }
-    // What the server does by itself is nobody's choice: the foreign key's own queries run.
+    // The setting does not apply to the server's internal queries, so the foreign key's queries still run.
     server.psql("CREATE TABLE u (a int REFERENCES t ON DELETE CASCADE); INSERT INTO u VALUES (1)");
     server.psql("SET redoubt.executor = row; DELETE FROM t WHERE a = 1");
     assert_eq!(server.psql("SET redoubt.executor = datafusion; SELECT count(*) FROM u"), "0");
 }
 
-/// Seeded random numbers (Knuth's constants).
+/// A seeded random number generator (a linear congruential one with Knuth's constants).
 struct Random(u64);
 
 impl Random {
@@ -265,7 +266,7 @@ impl Random {
     }
 }
 
-/// A random query over the special values and the dimensions.
+/// Returns a random query over the table of special values and the dimension tables.
 fn random_query(random: &mut Random) -> String {
     const COLUMNS: &[&str] = &[
         "s.i2", "s.i4", "s.i8", "s.f4", "s.f8", "s.num", "s.t", "s.c", "s.v", "s.b", "s.d", "s.ts", "s.tz",
@@ -358,7 +359,7 @@ fn random_query(random: &mut Random) -> String {
     }
 }
 
-/// Both executors over the same random queries: rows as multisets, and the same errors.
+/// Both executors must return the same rows (as multisets) and the same errors for random queries.
 #[test]
 fn random_queries_agree() {
     const QUERIES: usize = 600;
@@ -382,7 +383,7 @@ fn random_queries_agree() {
     assert!(refused * 20 < QUERIES, "{refused} of {QUERIES} queries were refused");
 }
 
-/// The answers to queries, each as sorted lines, an error as its message.
+/// Runs the queries in one executor. Returns each result as sorted lines, or as the error message.
 fn answers(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<String>> {
     const MARK: &str = "-- next query";
     let dir = scratch_dir("analytics-answers");
@@ -401,7 +402,7 @@ fn answers(server: &Server, executor: &str, queries: &[String]) -> Vec<Vec<Strin
     let mut all: Vec<Vec<String>> = text
         .split(MARK)
         .map(|answer| {
-            // Messages begin with the script's line, which counts statements, not executors.
+            // Error messages begin with the script's line number, which is stripped before the comparison.
             let message = |line: &str| match line.find("ERROR:") {
                 Some(at) => line[at..].to_string(),
                 None => line.split('|').map(plain_number).collect::<Vec<_>>().join("|"),

@@ -1,4 +1,4 @@
-//! Sorts that the planner leaves out, or makes by another column that is known to be equal.
+//! Tests sorts that the planner omits, or performs on another column that is known to be equal.
 
 use redoubt_conformance::{Server, scratch_dir};
 
@@ -44,7 +44,7 @@ fn keys_that_equal_others() {
     check("SELECT DISTINCT ON (k, id / 9) id FROM t WHERE k = 1 ORDER BY k, id / 9, id DESC", "4");
 }
 
-/// PostgreSQL 15 does not sort these as they ask.
+/// PostgreSQL 15 does not return these results in the requested order.
 #[test]
 fn grouping_sets_make_equal_keys_differ() {
     let server = start();

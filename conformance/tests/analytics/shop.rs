@@ -1,4 +1,5 @@
-//! Reports over the tables of `conformance/analytics/shop.sql`. The `.out` of each script is PostgreSQL's answer.
+//! Tests reporting queries over the tables of `conformance/analytics/shop.sql`. The `.out` file of each script is
+//! PostgreSQL's output.
 
 use crate::{assert_same, run, text};
 use redoubt_conformance::{Server, scratch_dir};
@@ -9,7 +10,7 @@ fn start() -> Server {
     server
 }
 
-/// What psql prints, errors included.
+/// Runs SQL through psql and returns its output, including errors.
 fn ask(server: &Server, sql: &str) -> String {
     let output =
         server.psql_command().args(["-qAt", "-dshop", "-c", sql]).output().expect("psql is installed");
@@ -18,7 +19,7 @@ fn ask(server: &Server, sql: &str) -> String {
 
 fn check_script(name: &str) {
     let (server, expect) = (start(), text(&format!("{name}.out")));
-    // Over pages, then over cached columns.
+    // DataFusion is forced twice: first it reads pages, then cached columns.
     let forced = "redoubt.executor=datafusion";
     for setting in ["redoubt.executor=row", forced, forced, "redoubt.datafusion_above_cost=0"] {
         assert_same(&run(&server, &[setting], &format!("{name}.sql")), &expect, setting);

@@ -1,9 +1,9 @@
-//! Rows that are in no table, and columns of types without kernels.
+//! Tests DataFusion with rows that do not come from a table, and with columns of types that have no vectorized kernels.
 
 use crate::answers;
 use redoubt_conformance::{Server, scratch_dir};
 
-/// Some documents are stored out of line.
+/// The test table. Some of its documents are stored out of line.
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, day date, doc jsonb, raw json, tags text[], amounts numeric[],
         host inet, span int4range, place point);
     INSERT INTO t SELECT g, date '2000-01-01' + g % 40 * 2,
@@ -20,7 +20,7 @@ const QUERIES: &[&str] = &[
     "SELECT raw ->> 'a', count(*), jsonb_agg(doc #> '{more,0}') FILTER (WHERE id < 20) FROM t GROUP BY 1",
     "SELECT sum((doc ->> 'text')::int) FROM t",
     "SELECT tags, count(*) FROM t WHERE 'u1' = ANY (tags) OR NOT 't2' <> ALL (tags) GROUP BY 1",
-    // Equal arrays with other bytes.
+    // These arrays are equal but have different bytes.
     "SELECT amounts, count(*), min(tags), array_agg(id) FILTER (WHERE id < 9) FROM t GROUP BY 1",
     "SELECT count(*) FROM t a JOIN t b ON a.amounts = b.amounts AND b.id < 4",
     "SELECT id, span FROM t ORDER BY span DESC, tags, id LIMIT 5",
@@ -68,7 +68,7 @@ fn they_run_by_columns_where_that_pays() {
         ),
         ("SELECT sum(g) FROM generate_series(1, 100000) g, (SELECT max(id) FROM t) m", "Aggregate"),
         ("SELECT jsonb_agg(doc) FROM t", "Aggregate"),
-        // They keep their indexes.
+        // These queries still use their indexes.
         ("SELECT count(*) FROM t WHERE doc @> '{\"price\": 1}'", "Aggregate"),
         ("SELECT max(day) FROM t JOIN generate_series(1, 20) g ON id = g", "Aggregate"),
     ] {
@@ -83,7 +83,7 @@ fn a_function_that_no_row_comes_to_is_not_called() {
     assert_eq!(start().psql(&format!("SET redoubt.datafusion_above_cost = 0; {query}")), "20000");
 }
 
-/// A second reader of the WITH query would go on behind the row that has failed.
+/// Otherwise a second reader of the WITH query would continue after the row that failed.
 #[test]
 fn an_error_of_supplied_rows_ends_the_statement() {
     let server = start();

@@ -1,9 +1,11 @@
-//! Hash joins, groups, sorts and windows that do not fit in memory, and semi and anti joins over keys that repeat.
+//! Tests hash joins, groupings, sorts and windows that do not fit in memory, and semi and anti joins over duplicate
+//! keys.
 
 use crate::answers;
 use redoubt_conformance::{Server, metrics, scratch_dir, unused_port};
 
-/// With 1 MB, the wide rows of key 0 fit on neither side, and the buckets of the others have to be divided again.
+/// Tables with skewed keys. With 1 MB of memory, the wide rows of key 0 do not fit on either side, and the buckets of
+/// the other keys have to be repartitioned.
 const SKEWED: &str = "
     CREATE TABLE x AS SELECT id, CASE WHEN id % 400 = 0 THEN 0 WHEN id % 7 > 0 THEN id END AS k,
         repeat(md5(id::text), CASE WHEN id % 400 = 0 THEN 20 ELSE 1 END) AS pad FROM generate_series(1, 200000) id;
@@ -12,7 +14,7 @@ const SKEWED: &str = "
     ANALYZE";
 
 fn spilling_queries() -> Vec<String> {
-    // Of key 0, some rows of each side have no match.
+    // On each side, some rows with key 0 have no match.
     let on = "x.k = y.k AND x.id > y.id / 2 + 9000 AND y.id % 900 > 0 AND x.pad > y.pad";
     let sums = "count(*), sum(x.id), sum(y.id), sum(length(x.pad)), sum(ascii(y.pad))";
     let mut queries = Vec::new();
@@ -71,7 +73,7 @@ fn groups_spill() {
     server.psql(SKEWED);
     let calls = "count(*) n, sum(id / 4.0) s, avg(k) a, max(pad) m, count(k) FILTER (WHERE id % 3 = 0) f";
     let sums = "count(*), sum(n * n), sum(s * n), sum(a), sum(ascii(m)), sum(f * n)";
-    // Keys that lie together, that are scattered, NULL, wide, and compared by other bytes.
+    // The keys are clustered, scattered, NULL, wide, or equal with different bytes.
     let keys = [
         "id / 3",
         "id % 70001",
@@ -84,10 +86,10 @@ fn groups_spill() {
     let mut queries =
         keys.map(|keys| format!("SELECT {sums} FROM (SELECT {calls} FROM x GROUP BY {keys}) s")).to_vec();
     queries.extend([
-        // A group shows its first row's key.
+        // A group returns the key of its first row.
         "SELECT sum(scale(n) * n) FROM (SELECT round(id % 60000, id / 60000) n FROM x GROUP BY 1) s".into(),
         "SELECT count(*), max(t::text) FROM (SELECT pad::bpchar t FROM x GROUP BY 1) s".into(),
-        // Each row replaces the text before it.
+        // Each row replaces the previous maximum.
         "SELECT max(lpad(id::text, 40, '0')) FROM x".into(),
         "SELECT count(*), sum(k) FROM (SELECT k FROM x EXCEPT ALL SELECT k FROM y) s".into(),
         "SELECT pad, count(*) FROM x GROUP BY 1 ORDER BY 2 DESC, 1".into(),
@@ -105,7 +107,7 @@ fn groups_spill() {
             assert!(got == expected, "{memory}: {query}: {:?}", &got[..got.len().min(3)]);
         }
     }
-    // Threads spill the rows that they pass to each other, at the same time in some runs.
+    // Threads spill the rows that they exchange, and in some runs they do so at the same time.
     let sorted = "SELECT pad, count(*) FROM x GROUP BY 1 ORDER BY 2 DESC, 1 OFFSET 199999";
     let runs: Vec<_> = (0..40)
         .map(|run| format!("SET statement_timeout = '1min'; SET {little} = '{}MB'; {sorted}", 2 + run % 3))
@@ -117,7 +119,8 @@ fn groups_spill() {
     assert!(error.is_err_and(|error| error.contains("exceeds temp_file_limit")));
 }
 
-/// Each query needs a temporary file with the first size of memory, and has the row executor's answer with all.
+/// Checks that each query uses a temporary file with the first memory size, and matches the row executor's result with
+/// every size.
 fn check_spilling(server: &Server, memories: &[&str], queries: &[String]) {
     let with = |settings: &str| -> Vec<String> {
         queries.iter().map(|query| format!("SET {settings}; {query}")).collect()
@@ -136,7 +139,8 @@ fn check_spilling(server: &Server, memories: &[&str], queries: &[String]) {
     }
 }
 
-/// A query that runs out of memory in DataFusion after some of its results are known.
+/// Checks the fallback to the row executor for a query that runs out of memory in DataFusion after computing part of
+/// its result.
 fn check_left_to_rows(server: &Server, query: &str) {
     let little = "SET redoubt.datafusion_mem = '4MB'; SET redoubt.datafusion_above_cost = 0";
     assert!(server.psql(&format!("{little}; EXPLAIN {query}")).starts_with("Custom Scan"), "auto chooses it");
@@ -145,7 +149,7 @@ fn check_left_to_rows(server: &Server, query: &str) {
     assert!(run("auto") == run("row"));
 }
 
-/// All rows, where the planner expects one in 200.
+/// A condition that matches all rows, although the planner expects one in 200.
 const UNDERESTIMATED: &str = "id % 1 = id % 1 + 0";
 
 #[test]
@@ -185,7 +189,7 @@ fn windows_spill() {
     let server = Server::start(&scratch_dir("analytics-windows").join("data"));
     server.psql(SKEWED);
     let calls = "id, row_number() OVER w, lag(pad) OVER w, sum(k) OVER w, count(*) OVER (w ROWS 2 PRECEDING)";
-    // Partitions of a few rows, of exactly one batch, and of several.
+    // The partitions have a few rows, exactly one batch, or several batches.
     let keys = ["id % 30011", "left(pad, 2), k % 2", "id % 7000 / 2.0", "(id - 1) / 8192", "k % 10"];
     let query = |keys| {
         let rows =
@@ -206,7 +210,7 @@ fn windows_spill() {
     assert!(is_chosen("k") && !is_chosen("k > 0"));
 }
 
-/// With 1 MB there are more runs than one merge takes.
+/// With 1 MB of memory there are more runs than a single merge pass can handle.
 #[test]
 fn sorts_spill() {
     let server = Server::start(&scratch_dir("analytics-sorts").join("data"));
@@ -238,7 +242,7 @@ fn semi_and_anti_joins_stop_at_the_first_match() {
             ));
         }
     }
-    // Rows of one key find their matches in different batches, or none.
+    // Rows with the same key find their matches in different batches, or not at all.
     let late = "EXISTS (SELECT FROM y WHERE x.k = y.k AND x.id * 7 % 53 - y.id / 10000 = 0)";
     queries.push(format!("SELECT count(*), sum(id) FROM x WHERE id < 100 AND {late}"));
     let (by_rows, by_columns) = (answers(&server, "row", &queries), answers(&server, "datafusion", &queries));
@@ -250,7 +254,7 @@ fn semi_and_anti_joins_stop_at_the_first_match() {
 #[test]
 fn a_semi_join_hashes_its_smaller_side() {
     let server = Server::start(&scratch_dir("analytics-smaller-side").join("data"));
-    // Matches are spread evenly: a filter that passes most of the rows that it sees first is given up.
+    // Matches are spread evenly, because a filter that passes most of its first rows is disabled.
     server.psql(
         "CREATE TABLE x AS SELECT generate_series(1, 20000) AS id;
          CREATE TABLE y AS SELECT id * 4999 % 100000 AS id FROM generate_series(1, 400000) id; ANALYZE",
@@ -259,6 +263,6 @@ fn a_semi_join_hashes_its_smaller_side() {
         "SET redoubt.executor = datafusion;
          EXPLAIN (ANALYZE, COSTS off, TIMING off) SELECT count(*) FROM x WHERE id IN (SELECT id FROM y)",
     );
-    // The larger side is not grouped, and its scan drops rows by the other's keys.
+    // The larger side is not grouped, and its scan filters rows by the smaller side's keys.
     assert!(!plan.contains("HashAggregate") && plan.contains("Seq Scan on y (actual rows=80000 "), "{plan}");
 }

@@ -1,13 +1,14 @@
-//! Subqueries in expressions.
+//! Tests subqueries in expressions, in both executors.
 
 use crate::{assert_same, run, text};
 use redoubt_conformance::{Server, scratch_dir};
 
 const FORCED: &str = "SET redoubt.executor = datafusion";
-/// `auto` gives away whatever it can.
+/// A setting with which `auto` uses DataFusion wherever it can.
 const EAGER: &str = "SET redoubt.datafusion_above_cost = 0";
 
-/// `o` has outer rows, `u` a unique key, and `v` rows that fail in a division, behind one that does not.
+/// `o` has the outer rows, and `u` has a unique key. `v` has rows that cause a division by zero, after one row that
+/// does not.
 const TABLES: &str = "
     CREATE TABLE o AS SELECT id, id % 3 + 1 AS k, 'a'::char(2) AS c FROM generate_series(1, 100000) id;
     CREATE TABLE u (k int PRIMARY KEY, x int); INSERT INTO u SELECT g, 9 - g FROM generate_series(1, 5000) g;
@@ -20,7 +21,7 @@ fn start() -> Server {
     server
 }
 
-/// The result, or the first line of the error.
+/// Returns the query's result, or the first line of its error.
 fn outcome(server: &Server, settings: &str, query: &str) -> String {
     server.try_psql(&format!("{settings}; {query}")).unwrap_or_else(|error| {
         let message = error.split_once("ERROR:  ").map_or(&*error, |(_, message)| message);

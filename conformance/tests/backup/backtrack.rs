@@ -1,4 +1,4 @@
-//! Back and forth in place.
+//! Tests `redoubt backtrack`, which moves a cluster back and forth in time in place.
 
 use crate::regions::standby_of;
 use crate::{Home, ask_restored, folder, redoubt, refusal, start, verify, wait_until};
@@ -21,7 +21,7 @@ fn dump(server: &Server) -> String {
     text.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect::<String>() + &by_index
 }
 
-/// Returns the LSN that undoes it.
+/// Runs a backtrack, and returns the LSN that undoes it.
 fn backtrack(dir: &Path, option: &str, value: &str) -> String {
     let said = redoubt(&["backtrack", option, value], dir).unwrap_or_else(|error| panic!("{error}"));
     undoing(&said)
@@ -54,7 +54,7 @@ fn back_and_forth(mode: &[&str]) {
 
     let forward = backtrack(&home.0, "--time", &time);
     assert!(dump(&server) == before);
-    // Into pages that the other future has used, and which this base backup must have.
+    // The new rows go into pages that the abandoned timeline also used, and which this base backup must contain.
     redoubt(&["ctl", "backup", "create"], &home.0).expect("a base backup");
     server.psql(GROW);
     redoubt(&["ctl", "snapshot", "create", "other"], &home.0).expect("a snapshot");
@@ -101,7 +101,7 @@ fn half_a_backtrack_is_never_served() {
         let mut child = command.spawn().expect("the binary starts");
         wait_until("it writes", || objects() >= before + 4);
         child.kill().and_then(|()| child.wait()).expect("it ends");
-        // Without its last two steps in the archive, it has not written page 0.
+        // Unless its last two steps are in the archive, the backtrack has not written page 0.
         objects() <= before + 6 && is_torn()
     });
     assert!(refusal(&home.0, &[]).contains("middle of a backtrack"));
@@ -111,7 +111,7 @@ fn half_a_backtrack_is_never_served() {
     let has_arrived = format!("SELECT pg_last_wal_receive_lsn() - '0/0' >= {end}");
     wait_until("the standby has half of it", || standby.try_psql(&has_arrived).as_deref() == Ok("t"));
     let whole = standby.psql("SELECT count(*) FROM t");
-    // The second if an earlier kill came too late.
+    // The count is 10000 if an earlier kill came too late.
     assert!(whole == "5000" || whole == "10000", "{whole}");
     let standby = start(&standby.kill(), &[]);
     let said = redoubt(&["ctl", "promote", "--allow-data-loss"], &there.0).expect("promoted");

@@ -1,4 +1,4 @@
-//! Incremental base backups.
+//! Tests incremental base backups.
 
 use crate::{Home, ask_cloned, ask_restored, count, folder, list, redoubt, start, verify, wait_until};
 use std::fs;
@@ -62,7 +62,7 @@ fn an_incremental_backup_reads_only_the_pages_that_have_changed() {
     for _the_first_may_have_been_under_way in 0..2 {
         redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     }
-    // A clone, since its pages can be made unreadable.
+    // Use a clone, because its pages can be made unreadable.
     let (child, settings) = (crate::clone(&home.0, &[]), ["autovacuum=off", "redoubt.prewarm=off"]);
     let server = start(&child.0, &settings);
     server.psql("SELECT pg_switch_wal(); INSERT INTO u VALUES (1)");

@@ -1,4 +1,4 @@
-//! Slots, subscriptions and standbys whose positions are of another branch of the history.
+//! Tests slots, subscriptions and standbys whose LSNs belong to another branch of the history.
 
 use crate::regions::standby_of;
 use crate::{Home, clone, copy, folder, redoubt, restore, start, wait_until};
@@ -19,7 +19,7 @@ fn publisher(home: &Home) -> Server {
     server
 }
 
-/// Returns the position of a client that has received the row.
+/// Inserts a row, and returns the LSN of a client that has received it.
 fn insert(server: &Server, i: i32) -> String {
     server.psql(&format!("INSERT INTO t VALUES ({i})"));
     server.psql("SELECT max(lsn) FROM pg_logical_slot_peek_changes('s', NULL, NULL)")
@@ -58,7 +58,8 @@ fn a_client_of_one_restore_is_refused_by_another() {
     let server = publisher(&home);
     let shared = insert(&server, 1);
     server.psql("SELECT pg_create_restore_point('p')");
-    // Each start skips some LSNs, so the source's commits pass those of a restore that has run once.
+    // Each start skips some LSNs, so the source's commits get higher LSNs than those of a restore that has started
+    // once.
     let server = (0..4).fold(server, |server, _| start(&server.kill(), &LOGICAL));
     insert(&server, 2);
     restore(&home.0, &["--copies=1", "--name", "p"], &earlier.0).expect("restored");
@@ -189,7 +190,7 @@ fn a_standby_follows_no_other_branch() {
     let (there, standby) = standby_of(&home.0, &LOGICAL);
     assert_eq!([standby.stop(), server.stop()], [Some(0); 2]);
 
-    // The primary and its archive are put back from a copy of the disk, and go on beyond the standby.
+    // The primary and its archive are restored from a copy of the disk, and then advance beyond the standby.
     fs::remove_dir_all(&home.0).and_then(|()| fs::rename(&saved.0, &home.0)).expect("moved");
     for i in 1..=2 {
         let server = start(&home.0, &LOGICAL);

@@ -1,4 +1,4 @@
-//! A writer whose wall clock jumps.
+//! Tests point-in-time recovery for a writer whose wall clock jumps.
 
 use crate::{
     Home, ask_cloned, ask_restored, count, list, redoubt, refusal, set, start_as, verify, wait_until,
@@ -15,7 +15,7 @@ fn start(home: &Home, clock: &ShiftedClock) -> Server {
     server
 }
 
-/// Returns a time just after the commit, between two of the archiver's looks at the clock.
+/// Inserts a row, and returns a time just after the commit, between two of the archiver's clock readings.
 fn insert(server: &Server, row: &str) -> String {
     server.psql(&format!(
         "SELECT pg_switch_wal(); CREATE TABLE IF NOT EXISTS t (s text); INSERT INTO t VALUES ('{row}')"

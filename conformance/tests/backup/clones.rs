@@ -1,4 +1,4 @@
-//! Clones: what they share, what they do not, and that they need nobody.
+//! Tests which data clones share with their parent, and that they do not depend on it.
 
 use crate::{Home, ask_cloned, ask_restored, clone, count, folder, redoubt, start, verify, wait_until};
 use redoubt_conformance::{Server, unused_port};
@@ -78,7 +78,7 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
             images(&archive).iter().map(|path| File::open(path).expect("an object")).collect();
         for (at, gone) in order.char_indices() {
             match gone {
-                // With all of its archive.
+                // Delete the parent along with its whole archive.
                 'p' => ["bases", "images", "log", "files"]
                     .map(|kind| archive.join(kind))
                     .iter()
@@ -88,7 +88,7 @@ fn parent_clone_and_snapshot_are_deleted_in_every_order() {
                 _ => drop(redoubt(&["ctl", "snapshot", "drop", "s"], &archive).expect("dropped")),
             }
             let left = &order[at + 1..];
-            // One copy serves all that are left, and the disk has it back with the last.
+            // All that remain share one copy, and its disk space is freed when the last one is deleted.
             assert!(
                 shared.iter().all(|file| file.metadata().expect("open").nlink() == left.len() as u64),
                 "{order}"

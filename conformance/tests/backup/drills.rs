@@ -1,4 +1,5 @@
-//! `ctl backup drill`, and other commands that must not call good what they have not read.
+//! Tests `ctl backup drill` (the restore test), and other commands that must not report data as valid without reading
+//! it.
 
 use crate::{
     Home, archive_commit, ask_restored, count, folder, objects, redoubt, restore, set, start, verify,
@@ -10,7 +11,7 @@ use serde_json::Value;
 use std::fs;
 use std::path::Path;
 
-/// Nothing is archived or repaired unless the test asks for it.
+/// Settings with which nothing is archived or repaired unless the test requests it.
 const QUIET: [&str; 4] =
     ["--copies=1", "autovacuum=off", "archive_timeout=1h", "redoubt.archive_scrub_rate=0"];
 
@@ -22,7 +23,8 @@ fn archiver(dir: &Path) -> Value {
     status(dir)["writer"]["archiver"].clone()
 }
 
-/// The drill fails and proves nothing new. The base backup that it begins makes the archive good again.
+/// Asserts that the restore test fails without recording a success, and that the base backup which it starts repairs
+/// the archive.
 fn assert_caught(dir: &Path, reason: &str) {
     let (before, bases) = (archiver(dir)["proven"].clone(), count(dir, "base_backups"));
     let said = drill(dir).expect_err(reason);
@@ -34,7 +36,7 @@ fn assert_caught(dir: &Path, reason: &str) {
     assert_eq!(archiver(dir)["warnings"], serde_json::json!([]));
 }
 
-/// Cuts an object of images down to its first pages, and leaves it well formed.
+/// Truncates an object of page images to its first pages, keeping it well formed.
 fn keep_pages(folder: &Path, path: &Path, count: fn(usize) -> usize) {
     let sound = fs::read(path).expect("an object");
     let pages = zstd::decode_all(&sound[12..]).expect("a frame");
@@ -67,7 +69,7 @@ fn repeated_drills_let_the_base_backup_finish() {
     wait_until("one passes", || drill(&home.0).is_ok());
 }
 
-/// The object is well formed, so only the volume can tell that its pages are wrong.
+/// The object is well formed, so only a comparison with the volume can show that its pages are wrong.
 #[test]
 fn pages_that_differ_from_the_volume_are_caught() {
     let home = Home::new("differing");

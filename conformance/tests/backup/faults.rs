@@ -1,4 +1,4 @@
-//! Damaged objects, a store that is away, records that never became durable.
+//! Tests the archive with damaged objects, an unavailable store, and records that never became durable.
 
 use crate::{Home, ask_restored, count, folder, list, refusal, start, verify, wait_until};
 use redoubt_conformance::members::{kill_9, status};
@@ -55,7 +55,7 @@ fn a_store_that_is_away_stops_no_write_and_loses_none() {
     fs::rename(&disk, &unmounted).expect("moved");
     server.psql("INSERT INTO t VALUES (0)");
     let meanwhile = server.psql("SELECT now()");
-    // More than memory keeps.
+    // Write more log than the archiver buffers in memory.
     server.psql("INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, 12000) n");
     let error = server.try_psql("SELECT pg_create_restore_point('p')").expect_err("no store");
     assert!(error.contains("No such file or directory"), "{error}");
@@ -89,7 +89,7 @@ fn records_that_are_gone_leave_a_gap_and_no_wrong_answer() {
     );
     server.psql("INSERT INTO t VALUES (0)");
     let within = server.psql("SELECT now()");
-    // Six copies of what cannot be packed: more than the log holds.
+    // Six copies of this incompressible data exceed the capacity of the log.
     server.psql(
         "CREATE TABLE noise AS SELECT string_agg(sha512((n * 99 + m)::text::bytea), '') AS bytes
                  FROM generate_series(1, 600) n, generate_series(1, 25) m GROUP BY n",
@@ -115,7 +115,7 @@ fn what_no_quorum_had_is_never_restored() {
     let home = Home::new("voided");
     let server = start(&home.0, &["--processes", "-crestart_after_crash=off"]);
     server.psql("CREATE TABLE t AS SELECT 1 n; SELECT pg_switch_wal()");
-    // Every page that the next such statement needs is cached from here on.
+    // After this insert, every page that the next one needs is cached.
     server.psql("INSERT INTO t VALUES (2)");
     (1..=6).for_each(|n| kill_9(&home.0, &format!("node-{n}")));
     let mut command = server.psql_command();

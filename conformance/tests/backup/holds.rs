@@ -1,4 +1,4 @@
-//! Holds of clones on demand that were killed or deleted.
+//! Tests the retention holds of on-demand clones that were killed or deleted.
 
 use crate::paused::Paused;
 use crate::{
@@ -18,7 +18,8 @@ fn only_the_hold_of_an_unfinished_clone_expires() {
     server.psql("SELECT pg_switch_wal()");
     let (_child, archive) = (clone(&home.0, &["--on-demand"]), folder(&home.0));
     let images = only_file(&archive.join("images"));
-    // Its hold is from 1970, and so is one without a clone. Another clone is being made.
+    // Backdate the clone's hold to 1970, and add an equally old hold without a clone. A third hold stands for a clone
+    // that is still being created.
     let [hold, confirmation] = ["holds", "clones"].map(|kind| only_file(&archive.join(kind)));
     let at =
         |path: &Path, time| format!("{}-{time}", path.to_string_lossy().rsplit_once('-').expect("a name").0);
@@ -83,7 +84,7 @@ fn an_incomplete_base_backup_is_not_read_on_demand() {
     server.psql(
         "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 1500)",
     );
-    // Each time the last object but one goes, which is in the middle of the table.
+    // Each time, the second-to-last object is removed, which lies in the middle of the table.
     let back_up = || {
         redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
         let all = objects(&folder(&home.0), "images");
@@ -109,7 +110,7 @@ fn an_incomplete_base_backup_is_not_read_on_demand() {
     assert_eq!(ask_new(&restored, &[], ROWS), "1500");
     assert_eq!(ask_new(&clone(&home.0, &ON_DEMAND), &[], ROWS), "1500");
 
-    // The base backup of the first start goes too.
+    // The base backup from the first start is removed too.
     let (bases, holds_before) = (objects(&archive, "bases"), holds());
     bases[..bases.len() - 2].iter().chain([&older]).for_each(|path| fs::remove_file(path).expect("removed"));
     assert!(refusal(&home.0, &ON_DEMAND).contains("it is missing"));

@@ -1,4 +1,5 @@
-//! Going back in time as an operator does: `archive_mode`, `redoubt restore`, `redoubt ctl backup`.
+//! Tests backup and point-in-time recovery as an operator uses them: `archive_mode`, `redoubt restore` and `redoubt ctl
+//! backup`.
 
 mod backtrack;
 mod bases;
@@ -27,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// A server's directory, removed with all beside it when the test has passed.
+/// A server's data directory. Its whole scratch directory is removed if the test passes.
 struct Home(PathBuf);
 
 impl Home {
@@ -44,14 +45,14 @@ impl Drop for Home {
     }
 }
 
-/// Starts a server that archives. What is no option is a setting.
+/// Starts a server with archiving on. Each word that is not an option is passed as a setting.
 fn start(dir: &Path, words: &[&str]) -> Server {
     start_as(dir, words, |command| command)
 }
 
-/// The same, with a change to its environment.
+/// Like `start`, with a function that changes the server's environment.
 fn start_as(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mut Command) -> Server {
-    // Behind a router, instances listen on the ports that follow.
+    // Behind a router, the instances listen on the following ports.
     let has_router = words.contains(&"--processes") || words.iter().any(|word| word.starts_with("--join"));
     let port = redoubt_conformance::unused_ports(if has_router { 5 } else { 1 });
     let words = ["archive_mode=on"].iter().chain(words);
@@ -61,7 +62,7 @@ fn start_as(dir: &Path, words: &[&str], change: impl FnOnce(&mut Command) -> &mu
     Server::start_by(command, dir, port)
 }
 
-/// All that a command prints, as an error if it fails.
+/// Runs a `redoubt` command and returns all its output, as an `Err` if it fails.
 fn redoubt(words: &[&str], dir: &Path) -> Result<String, String> {
     let output = s3::give_keys(&mut Command::new(redoubt_binary()))
         .args(words)
@@ -78,7 +79,7 @@ fn restore(from: &Path, target: &[&str], to: &Path) -> Result<String, String> {
     redoubt(&[&["restore", "--from", from.to_str().expect("UTF-8")], target].concat(), to)
 }
 
-/// What a restored server answers.
+/// Restores to a target, and runs a query on the restored server.
 fn ask_restored(from: &Path, target: &[&str], sql: &str) -> String {
     let home = Home::new("restored");
     restore(from, target, &home.0).unwrap_or_else(|error| panic!("{target:?}: {error}"));
@@ -92,7 +93,7 @@ fn clone(from: &Path, target: &[&str]) -> Home {
     home
 }
 
-/// What a clone answers.
+/// Clones at a target, and runs a query on the clone.
 fn ask_cloned(from: &Path, target: &[&str], sql: &str) -> String {
     ask_new(&clone(from, target), target, sql)
 }
@@ -105,7 +106,7 @@ fn ask_new(home: &Home, target: &[&str], sql: &str) -> String {
     answer
 }
 
-/// Why a restore fails, which must leave nothing behind.
+/// Returns the error of a restore that must fail and must leave no files behind.
 fn refusal(from: &Path, target: &[&str]) -> String {
     let home = Home::new("refused");
     let error = restore(from, target, &home.0).expect_err("a refusal");
@@ -125,12 +126,12 @@ fn count(dir: &Path, what: &str) -> usize {
     list(dir)[what].as_array().expect("a list").len()
 }
 
-/// The folder that a directory's volume is archived in.
+/// Returns the folder in which a data directory's volume is archived.
 fn folder(dir: &Path) -> PathBuf {
     list(dir)["location"].as_str().expect("a path").into()
 }
 
-/// The objects of one kind in a folder, in the order of the log.
+/// Returns the objects of one kind in an archive folder, in log order.
 fn objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
     let mut paths: Vec<_> =
         fs::read_dir(folder.join(kind)).expect("a folder").flatten().map(|file| file.path()).collect();
@@ -138,7 +139,7 @@ fn objects(folder: &Path, kind: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// Commits something, and returns the object that has it, which is not the newest.
+/// Commits `sql`, and returns the log object that contains it. That object is not the newest.
 fn archive_commit(server: &Server, sql: &str) -> PathBuf {
     server.psql(&format!("{sql}; COMMIT; SELECT pg_switch_wal()"));
     let name = server.psql("SELECT last_archived_wal FROM pg_stat_archiver");

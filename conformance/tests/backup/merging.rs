@@ -1,4 +1,4 @@
-//! Small objects of the log are merged, and every moment stays what it was.
+//! Tests that small log objects are merged without changing the state at any point in time.
 
 use crate::regions::{catch_up, standby_of};
 use crate::{Home, ask_cloned, ask_restored, count, folder, redoubt, start, verify, wait_until};
@@ -15,7 +15,7 @@ fn merged_log_serves_restores_snapshots_and_a_standby_that_was_behind() {
     let (there, standby) = standby_of(&home.0, &[]);
     standby.kill();
     let time = server.psql("SELECT now()");
-    // No commit stands between that time and the sequence's change.
+    // There is no commit between that time and the change of the sequence.
     server.psql(&format!("SELECT pg_switch_wal(); SELECT nextval('s'); {}", commits(10)));
     let server = start(&server.kill(), &settings);
     server.psql(&commits(200));
@@ -56,7 +56,7 @@ fn starts_and_clones_believe_the_saved_listing_until_the_store_differs() {
     fs::write(listings()[0].path(), "torn").expect("written");
     let server = restart(restart(server));
 
-    // What expires leaves the listing.
+    // Expired objects are removed from the listing.
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     let server = start(&server.kill(), &[settings[0], settings[1], "redoubt.archive_retention=1s"]);
     wait_until("the listed log expires", || listings().is_empty());
@@ -66,7 +66,7 @@ fn starts_and_clones_believe_the_saved_listing_until_the_store_differs() {
     assert!(!was_misled());
     verify(&home.0).expect("a sound archive");
 
-    // Whoever lists the old log finds this object, and reads it in the place of the real ones.
+    // Any process that lists the old log would find this object, and read it instead of the real ones.
     server.psql("SELECT pg_create_restore_point('p')");
     server.kill();
     let stray = object.with_file_name("0000000000000000-00000FFFFFFFFFFF-999-0-0-0");

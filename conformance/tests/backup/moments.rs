@@ -1,4 +1,4 @@
-//! Moments of a TPC-B run with DDL, vacuum, growth and kills of the writer are restored and cloned exactly.
+//! Tests that points in time of a TPC-B run with DDL, vacuum, growth and writer kills are restored and cloned exactly.
 
 use crate::{
     Home, ask_cloned, ask_restored, clone, count, folder, redoubt, restore, start, verify, wait_until,
@@ -16,10 +16,10 @@ const CHECK: &str = "
     SELECT min(n), count(*) FROM passing;
     UPDATE pgbench_accounts SET abalance = 0 WHERE aid % 9973 = 0";
 
-/// Wherever the clients happened to be.
+/// A restore target, recorded while the clients were running.
 struct Moment {
     target: [String; 2],
-    /// Transactions that were seen before it, and after it.
+    /// The numbers of transactions that were seen just before and just after this point.
     history: std::ops::RangeInclusive<u64>,
 }
 
@@ -66,12 +66,12 @@ fn number_from(variable: &str) -> Option<usize> {
     std::env::var(variable).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Three moments in the life of each writer. `make moments` asks for more, at random times of a longer run.
+/// Checks three points in time for each writer. `make moments` checks more, at random times in a longer run.
 fn check(mode: &[&str], writers: usize) {
     let wanted = number_from("BACKUP_MOMENTS").unwrap_or(3 * writers);
     let longest_pause_ms = (number_from("BACKUP_SECONDS").unwrap_or(0) * 2000 / wanted) as u64;
     let home = Home::new("moments");
-    // What follows a restore point is archived by the next writer, from the nodes.
+    // The log after a restore point is archived by the next writer, which reads it from the nodes.
     let settings = [
         mode,
         &["restart_after_crash=off"],
@@ -135,7 +135,7 @@ fn changes_without_a_commit_have_a_time() {
     let (home, restored) = (Home::new("uncommitted"), Home::new("restored"));
     let server = start(&home.0, &SETTINGS);
     server.psql("CREATE SEQUENCE q; CREATE TABLE t AS SELECT 1; COMMIT; SELECT pg_switch_wal()");
-    // The first two would share a mark of the last 100 ms.
+    // Without the sleeps, the first two changes would share a time mark from the last 100 ms.
     let moments = [
         "SELECT pg_sleep(0.1); ANALYZE t",
         "SELECT pg_sleep(0.1); SELECT nextval('q'), nextval('q')",
@@ -153,7 +153,7 @@ fn changes_without_a_commit_have_a_time() {
         assert_ne!(server.psql(STATE), state, "{change}");
         (change, time, state)
     });
-    // Clones must pass over a checkpoint whose last commit is early enough.
+    // Clones must skip a checkpoint that is too late, even though its last commit is early enough.
     server.psql("SELECT count(setval('q', n)) FROM generate_series(1, 20000) n; SELECT pg_switch_wal()");
     let heads = folder(&home.0).join("head");
     wait_until("there is a checkpoint", || {

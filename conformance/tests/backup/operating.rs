@@ -1,4 +1,4 @@
-//! What comes with the pages, what is refused, and what the archive gives up.
+//! Tests what is restored along with the pages, which commands are rejected, and what expires from the archive.
 
 use crate::{Home, ask_restored, count, folder, list, redoubt, refusal, restore, start, verify, wait_until};
 use redoubt_conformance::{Server, unused_port};
@@ -8,7 +8,7 @@ use std::process::Command;
 #[test]
 fn a_restored_server_is_one_like_any_other() {
     let (home, second) = (Home::new("first"), Home::new("second"));
-    // Each start takes the LSNs far ahead of a new volume's, and GiST keeps them in its pages.
+    // Each start advances the LSNs far beyond those of a new volume, and GiST stores LSNs in its pages.
     assert_eq!(start(&home.0, &[]).stop(), Some(0));
     let server = start(&home.0, &[]);
     server.psql("CREATE TABLE t (p point); CREATE INDEX ON t USING gist (p)");
@@ -111,14 +111,14 @@ fn the_archive_is_bounded_by_size_and_by_time_and_snapshots_stay() {
     assert!(snapshot("drop", "../log").expect_err("a path").contains("a snapshot's name"));
     let mut rounds = 0;
     wait_until("the oldest part goes", || {
-        // 320 kB of log.
+        // Each round writes 320 kB of log.
         server.psql("UPDATE t SET n = n + 1; COMMIT; SELECT pg_switch_wal()");
         server.psql("VACUUM t");
         rounds += 1;
         count(&home.0, "restore_points") == 0
     });
     assert!(rounds >= 10 && count(&home.0, "base_backups") >= 2, "{rounds} rounds: {:#}", list(&home.0));
-    // The size is looked at after every 32nd of the limit.
+    // The archive's size is checked each time it has grown by 1/32 of the limit.
     wait_until("it is within its size", || {
         list(&home.0)["bytes"].as_u64() <= Some(33 << 19) || count(&home.0, "base_backups") == 2
     });

@@ -1,4 +1,5 @@
-//! Commands check what they need before they stop a server, and succeed only if their result opens.
+//! Tests that commands check their preconditions before they stop a server, and succeed only if the resulting cluster
+//! can start.
 
 use crate::regions::standby_of;
 use crate::{Home, ask_cloned, clone, folder, redoubt, restore, start, wait_until};
@@ -32,7 +33,7 @@ fn wait_until_paused(dir: &Path) {
     wait_until("it pauses", || members::status(dir)["instances"] == serde_json::json!([]));
 }
 
-/// Damages an object near the volume's end, which has rows and no catalogs.
+/// Damages an object near the end of the volume, which contains rows but no catalogs.
 fn damage_rows(folder: &Path) {
     let listed = fs::read_dir(folder.join("images")).expect("a folder");
     let mut objects: Vec<_> = listed.map(|entry| entry.expect("listed").path()).collect();
@@ -96,7 +97,7 @@ fn a_damaged_base_backup_is_passed_over_or_called_unverified() {
         "SELECT pg_switch_wal(); CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 6000)",
     );
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
-    // It shares its objects with the archive.
+    // This standby shares its objects with the archive.
     let (_early_home, early) = standby_of(&home.0, &[ONE]);
     assert_eq!(server.stop(), Some(0));
     damage_rows(&folder(&home.0));

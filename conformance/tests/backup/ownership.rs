@@ -1,4 +1,4 @@
-//! An archive has one owner, and its standbys say only what it shows.
+//! Tests that an archive has only one owner, and that its standbys report only what the archive shows.
 
 use crate::regions::{catch_up, standby_of};
 use crate::{
@@ -12,14 +12,14 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// One life of a server, with a clean stop.
+/// Starts a server, runs `sql` and stops it cleanly.
 pub(crate) fn run(dir: &Path, archive: &Path, sql: &str) {
     let server = start(dir, &[&archived_at(archive)]);
     server.psql(&format!("SELECT pg_switch_wal(); {sql}"));
     assert_eq!(server.stop(), Some(0));
 }
 
-/// A stopped primary with an empty table, and its archive.
+/// Creates a stopped primary with an empty table. Returns it and its archive.
 fn primary(name: &str) -> (Home, PathBuf) {
     let home = Home::new(name);
     let archive = home.0.with_file_name("disk").join("archive");
@@ -39,7 +39,7 @@ fn a_copy_that_starts_first_leaves_the_archive_to_its_original() {
     let [copied, renamed] = ["copy", "renamed"].map(|name| home.0.with_file_name(name));
     copy(&home.0, &copied);
     run(&copied, &archive, "INSERT INTO t VALUES ('staging')");
-    // So far it looks the same as a move to another disk.
+    // So far this is indistinguishable from a move to another disk.
     assert!(promote(&there).expect_err("in doubt").contains("has gone on without this archive"));
     fs::rename(&home.0, &renamed).expect("renamed");
     run(&renamed, &archive, "INSERT INTO t VALUES ('production')");
@@ -57,7 +57,7 @@ fn a_copy_keeps_the_archive_that_came_with_it() {
     assert_eq!(count(&copied, "restore_points"), 1);
 }
 
-/// Snapshots of a disk cannot be told apart by where they are. Here two volumes take turns in one directory.
+/// Snapshots of a disk cannot be distinguished by their path. Here two volumes alternate in one directory.
 #[test]
 fn standbys_stop_when_two_snapshots_claim_an_archive() {
     let (home, archive) = primary("twins");
@@ -113,7 +113,8 @@ fn a_store_that_goes_back_in_time_is_filled_again() {
     verify(&archive).expect("sound again");
 }
 
-/// The primary reaches its archive by a link, which is cut. The standby goes on reading it.
+/// The primary reaches its archive through a symbolic link, which is then broken. The standby can still read the
+/// archive.
 #[test]
 fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
     let ((home, archive), port) = (primary("cut-off"), unused_port());
@@ -127,7 +128,7 @@ fn a_primary_that_cannot_archive_keeps_its_log_and_shows_in_the_lag() {
     server.psql("CREATE TABLE noise (bytes bytea)");
     catch_up(&server, &standby);
     fs::remove_file(&link).expect("removed");
-    // Six copies of what cannot be packed: more than the nodes keep by themselves.
+    // Six copies of this incompressible data are more log than the nodes would retain on their own.
     wait_until("the log is long", || {
         server.psql(
             "INSERT INTO noise SELECT string_agg(sha512(random()::text::bytea), '')

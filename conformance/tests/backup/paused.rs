@@ -1,4 +1,4 @@
-//! A command that waits at a step of its work.
+//! Runs a `redoubt` command that pauses at a named step.
 
 use crate::{s3, wait_until};
 use redoubt_conformance::{redoubt_binary, scratch_dir};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
-/// It is killed when dropped.
+/// A command that is paused at a step. The process is killed on drop.
 pub(crate) struct Paused {
     command: Child,
     waiting: PathBuf,
@@ -25,7 +25,7 @@ impl Paused {
         paused
     }
 
-    /// Lets it go on to its end. The error is what it has logged.
+    /// Resumes the command and waits for it to exit. On failure, returns its log.
     pub(crate) fn finish(mut self) -> Result<(), String> {
         fs::remove_file(&self.waiting).expect("removed");
         wait_calmly("the command ends", || self.command.try_wait().expect("a child").is_some());
@@ -40,7 +40,7 @@ impl Drop for Paused {
     }
 }
 
-/// The pauses leave the processor to the command.
+/// Like `wait_until`, but sleeps between checks to leave CPU time for the command.
 fn wait_calmly(what: &str, mut is_so: impl FnMut() -> bool) {
     wait_until(what, || {
         std::thread::park_timeout(Duration::from_millis(20));

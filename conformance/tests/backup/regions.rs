@@ -1,4 +1,4 @@
-//! Standbys: they follow an archive, answer queries, and are promoted.
+//! Tests that standbys follow an archive, serve queries, and can be promoted.
 
 use crate::moments::load;
 use crate::{Home, folder, redoubt, restore, start, wait_until};
@@ -19,7 +19,7 @@ pub(crate) fn standby_of(archive: &Path, words: &[&str]) -> (Home, Server) {
     (home, server)
 }
 
-/// Returns the position.
+/// Waits until the standby has replayed all of the primary's log, and returns that LSN.
 pub(crate) fn catch_up(primary: &Server, standby: &Server) -> String {
     let lsn = primary.psql("SELECT pg_switch_wal()");
     let is_there = format!("SELECT pg_last_wal_replay_lsn() >= '{lsn}'");
@@ -47,7 +47,7 @@ fn a_planned_promotion_loses_nothing() {
         .expect("pgbench runs");
     let agrees = "SET enable_seqscan = off; SELECT count(*), sum(n),
                   sum(abs(n)) = 2 * (SELECT count(*) FROM moves WHERE p <@ box '0,0,999,9') FROM t WHERE id > 0";
-    // Each clean stop saves the origin, and so many make it join its changes.
+    // Each clean stop saves the standby's origin, and this many saves make it merge its changes.
     for round in 0..12 {
         primary
             .psql(&format!("DROP TABLE IF EXISTS passing; CREATE TABLE passing AS SELECT {round} n{round}"));
@@ -116,7 +116,7 @@ fn a_standby_follows_crashes_and_backtracks() {
     primary.psql("CREATE TABLE t (n int, filler text); SELECT pg_switch_wal()");
     let (_there, standby) = standby_of(&home.0, &[]);
     let rows = "SELECT count(*) FROM t";
-    // So much for one part that its changes become images.
+    // Change one part so much that its changes are replaced by page images.
     for _ in 0..3 {
         primary.psql("DELETE FROM t");
         primary.psql("VACUUM t");

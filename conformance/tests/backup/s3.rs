@@ -1,4 +1,5 @@
-//! The archive in a bucket of a real S3 server. Every location here has a loopback endpoint, and every process has keys.
+//! Tests the archive in a bucket of a real S3 server. Every location here has a loopback endpoint, and every process
+//! has credentials.
 
 mod commands;
 mod extension;
@@ -26,7 +27,7 @@ use std::process::Command;
 
 const ROWS: &str = "SELECT count(*) FROM t";
 
-/// The store takes seconds to start, so one serves them all.
+/// The store takes seconds to start, so all these tests share one.
 #[test]
 fn with_seaweedfs() {
     let Some(store) = &Store::start() else { return };
@@ -95,7 +96,7 @@ fn a_clone_fetches_on_demand(store: &Store) {
     let child = crate::clone(&url, &["--on-demand"]);
     assert!(!Server::log(&home.0).contains("could not be sorted"));
     parent.kill();
-    // Nothing can be stored, so sessions read from the bucket.
+    // The clone cannot store anything locally, so sessions read from the bucket.
     let incoming = child.0.join("origin/incoming");
     fs::remove_dir_all(&incoming).and_then(|()| fs::write(&incoming, "")).expect("replaced");
     let server = start(&child.0, &["archive_mode=off"]);
@@ -178,7 +179,7 @@ fn a_region_is_lost(store: &Store) {
     });
 }
 
-/// The standby is cut off for the last commits, and fetches them when it is promoted.
+/// The standby is disconnected during the last commits, and fetches them when it is promoted.
 fn a_region_takes_over(store: &Store) {
     let (home, region, (near, _link)) =
         (Home::new("planned"), Region::new("planned"), store.location("planned"));

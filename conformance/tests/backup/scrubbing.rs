@@ -1,4 +1,4 @@
-//! The writer finds damaged objects by itself, and replaces them.
+//! Tests that the writer's scrubber finds damaged archive objects and replaces them.
 
 use crate::{
     Home, archive_commit, ask_restored, count, folder, list, objects, redoubt, set, start, verify, wait_until,
@@ -7,7 +7,7 @@ use redoubt_conformance::{Server, metrics, unused_port};
 use std::fs;
 use std::time::Instant;
 
-/// The rest between two passes is a 32nd of the retention time.
+/// Starts a server with scrubbing off. Once it is on, the pause between two passes is 1/32 of the retention time.
 fn start_unscrubbed(home: &Home, port: u16) -> Server {
     let address = format!("redoubt.metrics_address=127.0.0.1:{port}");
     let settings =
@@ -25,7 +25,7 @@ fn what_the_volume_still_has_is_replaced_in_the_archive_and_its_snapshots() {
     server.psql("CREATE TABLE t AS SELECT repeat('x', 1800) FROM generate_series(1, 5000)");
     redoubt(&["ctl", "backup", "create", "--full"], &home.0).expect("a base backup");
     server.psql("SELECT redoubt_snapshot('s')");
-    // The snapshot's is a link to it.
+    // The snapshot's object is a hard link to this one.
     let images = objects(&folder(&home.0), "images").into_iter().nth_back(1).expect("an object");
     fs::write(images, "rotten").expect("written");
     verify(&home.0).expect_err("damaged");
@@ -51,7 +51,7 @@ fn lost_log_of_a_snapshot_is_put_back() {
     assert_eq!(ask_restored(&home.0, &["--snapshot", "s"], "TABLE t"), "7");
 }
 
-/// Nodes keep their log while writes go on. If they have dropped it all the same, the next object is tried.
+/// Nodes retain their log while writes continue. If they have discarded it anyway, the test tries the next object.
 #[test]
 fn log_is_fetched_from_the_nodes_again() {
     let (home, port) = (Home::new("refetched"), unused_port());
@@ -76,7 +76,7 @@ fn other_damage_is_followed_by_a_base_backup() {
     let (home, port) = (Home::new("rotten"), unused_port());
     let server = start_unscrubbed(&home, port);
     fs::remove_file(archive_commit(&server, "CREATE TABLE t AS SELECT 7")).expect("removed");
-    // Page 0 has changed since.
+    // Page 0 has changed since this backup.
     fs::write(&objects(&folder(&home.0), "images")[0], "rotten").expect("written");
     set(&server, "redoubt.archive_scrub_rate", "8MB");
     wait_until("both are found", || {
@@ -92,7 +92,7 @@ fn the_scrub_keeps_to_its_rate() {
     let (home, port) = (Home::new("rate"), unused_port());
     let server = start_unscrubbed(&home, port);
     server.psql(&"SELECT pg_switch_wal();".repeat(20));
-    // Each object counts as 64 kB at least.
+    // Each object counts as at least 64 kB.
     set(&server, "redoubt.archive_scrub_rate", "128kB");
     let read = || metrics(port, ["redoubt_archive_scrubbed_bytes_total"]).expect("metrics")[0];
     let (mut begun, mut seen) = (Instant::now(), vec![read()]);

@@ -1,11 +1,11 @@
-//! What was dropped takes no space, and is still there for whoever goes back to it.
+//! Tests that dropped data takes no space, but can still be restored from an earlier point in time.
 
 use crate::regions::{OFTEN, catch_up, standby_of};
 use crate::{Home, ask_restored, clone, list, redoubt, start, verify, wait_until};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Twelve megabytes that cannot be packed.
+/// Creates a table with twelve megabytes of incompressible data.
 const BIG: &str = "CREATE TABLE big AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
                    FROM generate_series(1, 4000) n, generate_series(1, 47) m GROUP BY n";
 const SUM: &str = "SELECT count(*), sum(hashtext(md5(bytes))) FROM big";
@@ -23,7 +23,7 @@ fn wait_until_discarded(dir: &Path) {
 fn a_dropped_table_is_left_out_of_backups_and_can_be_had_back() {
     let home = Home::new("dropped");
     let server = start(&home.0, &[OFTEN, "--segment-pages=1024"]);
-    // `backup create` would join the first backup, which lacks the table.
+    // Wait for the first backup: `backup create` would otherwise attach to it, and it lacks the table.
     server.psql("SELECT pg_switch_wal()");
     let refill = format!("{BIG}; {SUM}");
     let sum = server.psql(&refill);
@@ -77,7 +77,7 @@ fn the_directory_shrinks_after_a_drop() {
     println!("{before} bytes, then {}", allocated_bytes(&home.0));
 }
 
-/// Files may go while it counts.
+/// Returns the disk space allocated below a path. Files may disappear while it counts.
 fn allocated_bytes(path: &Path) -> u64 {
     let within = path.read_dir().into_iter().flatten().flatten().map(|entry| allocated_bytes(&entry.path()));
     within.sum::<u64>() + path.metadata().map_or(0, |file| file.blocks() * 512)

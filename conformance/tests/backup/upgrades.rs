@@ -1,4 +1,4 @@
-//! What upgrades need, and what they wait for.
+//! Tests the preconditions of upgrades, and what they wait for.
 
 use crate::{Home, archived_at, redoubt, start, start_as, wait_until};
 use std::fs;
@@ -13,7 +13,7 @@ fn an_archive_that_was_given_up_is_not_needed() {
     let server = start(&home.0, &["--copies=1", &archived_at(&archive)]);
     server.psql("SELECT pg_switch_wal()");
     assert_eq!(server.stop(), Some(0));
-    // As if its disk were broken.
+    // Simulate a failure of the archive's disk.
     fs::remove_dir_all(&archive).and_then(|()| fs::write(&archive, "")).expect("replaced");
     assert!(redoubt(TO_18, &home.0).expect_err("it may have standbys").contains("the archive is needed"));
     let server = start(&home.0, &["archive_mode=off"]);
@@ -48,7 +48,7 @@ fn an_archive_that_is_not_mounted_is_not_taken_for_deleted() {
     check_refusal("it may be below a mount point");
     fs::create_dir(&archive).expect("made");
     check_refusal("it may be a mount point");
-    // Its standbys must learn that the clean stop was not the end.
+    // The archive's standbys must find out that the server started again after its clean stop.
     let server = start(&home.0, &["archive_mode=off"]);
     wait_until("it misses the archive", || server.log_tail().contains("standbys of the former archive"));
     fs::rename(&disk, &archive).expect("moved");

@@ -1,4 +1,4 @@
-//! Where the ports lead, and how clients and load balancers find a role.
+//! Tests which instance each port leads to, and how clients and load balancers find an instance by role.
 
 use crate::{Client, Cluster, WHO, wait};
 use redoubt_conformance::members;
@@ -78,7 +78,7 @@ fn fifteen_readers_share_the_reader_address() {
     cluster.writer().run("CREATE TABLE t AS SELECT 7 AS n");
     let answers: BTreeSet<_> = (0..15).map(|_| cluster.reader().run(&format!("{WHO}, n FROM t"))).collect();
     assert_eq!(answers, (2..=16).map(|id| format!("instance-{id}|t|7")).collect());
-    // The request goes to the next reader in turn.
+    // The cancel request is routed to the next reader in round-robin order.
     let mut sleeper = cluster.reader();
     sleeper.send("DO 'BEGIN RAISE NOTICE ''begun''; PERFORM pg_sleep(100); END'");
     sleeper.raw.receive();

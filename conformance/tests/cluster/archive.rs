@@ -1,4 +1,4 @@
-//! The archive goes on under whichever instance is the writer.
+//! Tests that archiving continues on whichever instance is the writer.
 
 use crate::{Cluster, wait};
 use redoubt_conformance::{Server, members, redoubt_binary};
@@ -25,7 +25,7 @@ fn the_next_writer_resumes_a_base_backup() {
     let cluster = Cluster::start(1, &["archive_mode=on"]);
     let dir = &cluster.server.dir;
     cluster.writer().run("SELECT pg_switch_wal(); CREATE TABLE t AS SELECT 7 AS n");
-    // What stays is what a writer leaves that is killed after the first part.
+    // Keep only the objects that a writer would leave if it were killed after the first part.
     let folder = dir.join(fs::read_to_string(dir.join("archive_location")).expect("a file").trim());
     for kind in ["bases", "images"] {
         let paths = fs::read_dir(folder.join(kind)).expect("a folder").flatten().map(|file| file.path());
@@ -50,7 +50,7 @@ fn restored_sum(dir: &Path) -> String {
     Server::start(&new).psql("SELECT sum(n) FROM t")
 }
 
-/// The owner's object is a named pipe, so every attempt to read it hangs.
+/// The owner object is replaced by a named pipe, so every attempt to read it hangs.
 #[test]
 fn a_store_that_hangs_holds_up_no_switchover_and_no_pause() {
     let cluster = Cluster::start(1, &["archive_mode=on", "redoubt.pause_after_s=2"]);
@@ -73,7 +73,7 @@ fn a_store_that_hangs_holds_up_no_switchover_and_no_pause() {
     let is_paused = || members::status(dir)["instances"] == serde_json::json!([]);
     wait("it pauses", || is_paused() && dir.join("archive_behind").exists());
     swap(&hanging);
-    // As if that had been long ago.
+    // Backdate the marker, as if archiving had fallen behind long ago.
     let _awake_already =
         fs::File::open(dir.join("archive_behind")).and_then(|file| file.set_modified(std::time::UNIX_EPOCH));
     wait("it wakes, archives and pauses", || !dir.join("archive_behind").exists() && is_paused());

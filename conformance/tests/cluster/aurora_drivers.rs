@@ -1,4 +1,5 @@
-//! What AWS's advanced wrappers ask of a cluster. `clients/python/use_aws_wrapper.py` runs the real one.
+//! Tests the queries that AWS's advanced driver wrappers send to a cluster. `clients/python/use_aws_wrapper.py` runs
+//! the real wrapper.
 
 use crate::{Cluster, wait};
 
@@ -36,7 +37,7 @@ fn every_instance_tells_any_role_the_topology_before_and_after_a_failover() {
     cluster.run("ctl failover");
     cluster.wait_until_whole();
     check("instance-1|f|t|t\ninstance-2|t|t|t", ["", "instance-2"]);
-    // What was written for the ten released columns.
+    // SQL that was written for the ten columns of earlier releases must still work.
     cluster.writer().run(
         "SET rds.extensions = ''; CREATE TABLE seen (a text, b text, c int8, d real, e timestamptz, f xid, g timestamptz, h int, i int, j int);
          INSERT INTO seen SELECT * FROM aurora_replica_status(); INSERT INTO seen SELECT (aurora_replica_status()).*;

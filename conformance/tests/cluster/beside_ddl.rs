@@ -1,4 +1,5 @@
-//! Schema changes where Redoubt promises more than PostgreSQL: for a reader's old snapshot, and during REINDEX CONCURRENTLY.
+//! Tests schema changes for which Redoubt guarantees more than PostgreSQL: with a reader's old snapshot, and during
+//! REINDEX CONCURRENTLY.
 
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::{Server, scratch_dir};
@@ -29,7 +30,8 @@ fn a_readers_old_snapshot_keeps_its_rows() {
     assert!(reader.after("COMMIT").run("EXPLAIN SELECT id FROM t WHERE n = 1").contains("t_n_idx"));
 }
 
-/// Runs `work` while the index `i` of the table `t` has a twin that writers maintain.
+/// Runs `work` during REINDEX CONCURRENTLY of the index `i` on the table `t`, while writers maintain both the old and
+/// the new index.
 fn beside_reindex(setup: &str, work: impl FnOnce(&mut Client)) {
     let server = Server::start(&scratch_dir("beside-reindex").join("data"));
     let mut client = Client::connect(server.port).after(setup);

@@ -1,4 +1,4 @@
-//! Commit timestamps on readers, and across a failover.
+//! Tests commit timestamps on readers, and across a failover.
 
 use crate::{Cluster, WHO};
 

@@ -1,4 +1,5 @@
-//! Configuration and encryption belong to the cluster. The machines are processes on the loopback interface, with one etcd.
+//! Tests that configuration and encryption are shared by the whole cluster. The machines are simulated by processes on
+//! the loopback interface, with one etcd.
 
 use crate::{Client, Cluster, local, reserve_ports, wait};
 use redoubt_conformance::{etcd, redoubt_binary, scratch_dir};
@@ -21,7 +22,7 @@ struct Machines {
 }
 
 impl Machines {
-    /// With six nodes. The files `key` and `other` have a master key each.
+    /// Creates a cluster with six nodes. The files `key` and `other` each contain a master key.
     fn new(key_file: &'static str) -> Self {
         let ((first_port, _reserved), home) = (reserve_ports(), scratch_dir("configuration"));
         let mut all = Self {
@@ -105,7 +106,8 @@ impl Machines {
         Client::connect_at(local(self.first_port + 5 * id + 2), database)?.attempt(sql)
     }
 
-    /// On a busy machine an instance may start again at any time, so statements are repeated.
+    /// Waits until a statement gives the expected result. It is retried, because on a busy machine an instance may
+    /// restart at any time.
     #[track_caller]
     fn wait_for(&self, id: u16, sql: &str, expect: &str) {
         wait(sql, || {
@@ -117,7 +119,7 @@ impl Machines {
         self.wait_for(id, "SELECT pg_reload_conf()", "t");
     }
 
-    /// Whether an instance has the rules [`CLOSED`].
+    /// Whether an instance enforces [`REJECTING_RULES`].
     fn is_closed(&self, id: u16) -> bool {
         let mut answer = Ok(String::new());
         wait("the rules answer", || {
@@ -165,7 +167,7 @@ fn instances_share_rules_settings_and_the_archive() {
     all.wait_for(1, SHOW, "7MB|1h|1GB");
     all.wait_for(2, SHOW, "9MB|1h|4GB");
 
-    // A slip stays on its machine, and does not keep the cluster's rules from it.
+    // An invalid edit stays on its machine, and does not prevent that machine from receiving the cluster's rules.
     all.write("i2/postgresql.conf", "work_mem = much");
     all.write("i2/pg_hba.conf", "nonsense");
     all.reload(2);
@@ -175,7 +177,7 @@ fn instances_share_rules_settings_and_the_archive() {
     all.wait_for(1, SHOW, "7MB|0|1GB");
     wait("the rules arrive", || !all.is_closed(2));
     assert_eq!(all.read("i2/pg_hba.conf.replaced"), "nonsense");
-    // An edit counts at a reload through any machine.
+    // An edit takes effect at a reload on any machine.
     all.write("i2/postgresql.conf", "");
     all.wait_for(1, "ALTER SYSTEM SET archive_mode = on", "");
     all.reload(1);
@@ -303,7 +305,7 @@ fn an_instance_takes_tls_when_it_has_certificates() {
     all.start(2, "");
     assert!(all.run("ctl config status -D i2").is_ok_and(|said| said.contains("ssl differs")));
     certify(&all, 2);
-    // Neither a new instance nor one that has lost its key falls back on serving without TLS.
+    // Neither a new instance nor one that has lost its key falls back to serving without TLS.
     all.stop("i2");
     fs::remove_file(all.home.join("i2/server.key")).expect("removed");
     for dir in ["i2", "i3"] {

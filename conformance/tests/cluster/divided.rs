@@ -1,13 +1,13 @@
-//! Queries that are divided among readers.
+//! Tests queries that are distributed across readers.
 
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::Server;
 
 const DIVIDE: &str = "SET redoubt.max_readers_per_query = 3; SET min_parallel_table_scan_size = '1MB'";
-/// What the log says when readers have failed a query.
+/// The log message that is written when a query has failed on the readers.
 const RETRY: &str = "runs again without the readers";
 
-/// Two tables of some thousand pages, a partitioned one, and a small one.
+/// Two tables of a few thousand pages, a partitioned table, and a small one.
 const TABLES: &str = "
     CREATE TABLE a (id int, k int, t text, n numeric(10,2)) WITH (fillfactor = 10);
     CREATE TABLE b (LIKE a) WITH (fillfactor = 10);
@@ -22,7 +22,7 @@ const TABLES: &str = "
     ANALYZE";
 
 impl Cluster {
-    /// A session on an instance whose queries all three readers run.
+    /// Configures a session so that its queries are distributed across all three readers.
     fn dividing(&self, mut client: Client) -> Client {
         client.run(&format!("{DIVIDE}; SET redoubt.executor = datafusion"));
         wait("three readers take part", || client.readers_of("SELECT count(*) FROM a") == 3);
@@ -41,7 +41,7 @@ impl Cluster {
 }
 
 impl Client {
-    /// How many readers EXPLAIN ANALYZE names.
+    /// Returns the number of readers that EXPLAIN ANALYZE reports for a query.
     pub(crate) fn readers_of(&mut self, query: &str) -> usize {
         let plan = self.run(&format!("EXPLAIN ANALYZE {query}"));
         plan.lines().find_map(|line| line.trim().strip_prefix("Readers: ")?.parse().ok()).unwrap_or(0)
@@ -54,7 +54,7 @@ impl Client {
     }
 }
 
-/// Each has something to divide.
+/// Returns test queries, each of which has a part that can be distributed.
 fn queries() -> Vec<String> {
     let mut queries: Vec<String> = [
         "SELECT count(*), sum(n), min(t), avg(id) FROM a",
@@ -210,7 +210,7 @@ fn readers_see_what_the_statement_sees() {
     }
     assert_eq!(cluster.retries(), 0);
 
-    // A reader that has begun later does not know which commits the snapshot is before.
+    // A reader that started after the snapshot was taken cannot determine which commits came after it.
     cluster.kill("instance-4");
     wait("the new reader has refused the snapshot", || {
         client.check(SUM, BEFORE);
@@ -218,7 +218,7 @@ fn readers_see_what_the_statement_sees() {
     });
     client.run("COMMIT");
 
-    // Each commit is there at once, however far the readers are.
+    // Each commit is visible immediately, however far behind the readers are.
     for round in 1..=30 {
         writer.run("INSERT INTO a VALUES (0)");
         client.check(SUM, &format!("{}|20000", 20000 + round));
@@ -243,7 +243,7 @@ fn a_lost_reader_means_a_retry_or_an_error() {
     drop(paused);
     assert_eq!(client.answer().as_deref(), Ok("40000"));
 
-    // Far more rows than the buffers on their way hold.
+    // This returns far more rows than the buffers between the instances can hold.
     let mut client = cluster.dividing(client);
     client.send("SELECT repeat(a.t, 20), b.id FROM a JOIN b ON a.n = b.n");
     while client.raw.receive().expect("a row").kind != b'D' {}

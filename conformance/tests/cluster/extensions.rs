@@ -1,4 +1,4 @@
-//! Extensions from files and scheduled jobs, across failovers and pauses.
+//! Tests file-based extensions and scheduled jobs across failovers and pauses.
 
 use super::*;
 
@@ -24,13 +24,14 @@ fn an_extension_from_files_works_on_a_reader_and_is_updated_there_after_a_failov
     cluster.reader().check(checked, "20||0");
 }
 
-/// Three runs are cut off: before the commit, between the commit and its record, and between two commits.
+/// Three job runs are interrupted: before the commit, between the commit and the record of the run, and between two
+/// commits.
 #[test]
 fn a_run_takes_effect_once_though_its_writer_dies() {
     let cluster = Cluster::start(1, &[CRON]);
     let mut gate = cluster.writer().after("SELECT pg_advisory_lock(1), pg_advisory_lock(2)");
     gate.run("CREATE EXTENSION pg_cron; CREATE TABLE t (job int)");
-    // The schedule is half a year away, and its last time is made to look cut off.
+    // The schedule is half a year away, and its last run is made to look interrupted.
     gate.run(
         "SELECT cron.schedule('0 0 1 ' || extract(month FROM now() + '6 months') || ' *', command) FROM unnest(ARRAY[
             'INSERT INTO t VALUES (1); SELECT pg_advisory_lock_shared(1)',

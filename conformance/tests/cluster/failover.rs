@@ -1,4 +1,4 @@
-//! Changes of the writer: by its death, by its silence, and on request.
+//! Tests changes of the writer: after it dies, after it stops responding, and on request.
 
 use crate::{Cluster, WHO, wait};
 use redoubt_conformance::raw_client::{message, packet};
@@ -12,7 +12,7 @@ fn a_reader_takes_over_with_its_sessions() {
         .after("CREATE TABLE t (id serial PRIMARY KEY, pad text); CREATE TEMP TABLE left_over ()");
     let _open = cluster.writer().after("BEGIN; INSERT INTO t VALUES (-1)");
     let mut stays = cluster.reader().after("SELECT FROM t WHERE id = 1");
-    // More than a stream holds: the rest has to come from the nodes.
+    // This is more log than a reader's stream buffers, so the rest has to be read from the nodes.
     let paused = cluster.pause("instance-2");
     writer.run("INSERT INTO t (pad) SELECT repeat('x', 500) FROM generate_series(1, 3000)");
     cluster.kill("writer");

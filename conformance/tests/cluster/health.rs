@@ -1,4 +1,4 @@
-//! Status, probes and metrics say only what was checked.
+//! Tests that the status, health probes and metrics report only what was actually checked.
 
 use crate::{Cluster, local, wait};
 use redoubt_conformance::{members, metrics};
@@ -46,7 +46,7 @@ fn a_hung_reader_lags_and_probes_fail_without_storage() {
     };
     tolerates(2, 2);
     wait("the probes pass", || probes() == [true; 4]);
-    // These have the full segments.
+    // These nodes have the full segments.
     for (node, left) in [(1, 1), (3, 0), (5, -1)] {
         let pid = members::pid(&cluster.server.dir, &format!("node-{node}")).parse().expect("a number");
         members::signal(&cluster.server.dir, &format!("node-{node}"), "-TERM");

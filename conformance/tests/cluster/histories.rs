@@ -1,7 +1,8 @@
-//! Clients append to lists and count in a register while instances are killed, paused and switched. Every snapshot that
-//! anybody saw, on any instance, must be a prefix of one history that holds all acknowledged commits.
+//! Clients append to lists and increment a register while instances are killed, paused and switched over. Every
+//! snapshot seen by any client, on any instance, must be a prefix of a single history that contains all acknowledged
+//! commits.
 //!
-//! `REDOUBT_FAILOVERS` is how often each accident happens (`make failover`).
+//! `REDOUBT_FAILOVERS` sets how often each fault is injected (`make failover`).
 
 use crate::{Client, Cluster, local, wait};
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 const LISTS: usize = 4;
-/// Lists are cut to so many elements, so that vacuum has work and a look stays short.
+/// Lists are trimmed to this many elements, so that vacuum has work to do and reads stay short.
 const KEPT: u64 = 300;
 pub const SCHEMA: &str =
     "CREATE TABLE lists (list int, n bigint, pad text DEFAULT repeat('x', 900), PRIMARY KEY (list, n));
@@ -26,12 +27,12 @@ type Lengths = [u64; LISTS];
 pub struct History {
     acknowledged: [AtomicU64; LISTS],
     seen: Mutex<Vec<Lengths>>,
-    /// The last acknowledgement, and the longest time without one since this was last taken.
+    /// The time of the last acknowledgement, and the longest gap between acknowledgements since this was last reset.
     silence: Mutex<(Option<Instant>, Duration)>,
     is_over: AtomicBool,
 }
 
-/// Ends the other clients when one fails.
+/// A guard that stops the other clients when one fails.
 struct Ending<'a>(&'a History);
 
 impl Drop for Ending<'_> {
@@ -45,7 +46,7 @@ impl History {
         self.acknowledged.each_ref().map(|length| length.load(SeqCst))
     }
 
-    /// Repeats a step, with a new session whenever an accident has ended the last.
+    /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
     fn repeat(&self, address: SocketAddr, step: impl Fn(&mut Client) -> Result<(), String>) {
         let _ending = Ending(self);
         while !self.is_over.load(SeqCst) {
@@ -54,7 +55,8 @@ impl History {
             });
             if let Err(error) = session {
                 std::thread::park_timeout(Duration::from_millis(2));
-                // A conflict: vacuum has truncated a table, and a failover does not wait for its readers.
+                // A recovery conflict is allowed: vacuum has truncated a table, and a failover does not wait for its
+                // readers.
                 assert!(
                     ["closed", "57P0", "72000", "57014 this reader", "40001 terminating connection"]
                         .iter()
@@ -97,7 +99,7 @@ impl History {
         Ok(())
     }
 
-    /// Runs clients at these cluster addresses, and at their reader addresses, while accidents happen.
+    /// Runs clients against these cluster addresses and their reader addresses while faults are injected.
     pub fn record(&self, addresses: &[SocketAddr], accidents: impl FnOnce()) {
         std::thread::scope(|scope| {
             let _ending = Ending(self);
@@ -117,7 +119,7 @@ impl History {
         });
     }
 
-    /// Takes a last look at each instance, and compares all that was seen.
+    /// Reads a final snapshot from each instance, and checks that all observed snapshots are consistent.
     pub fn check(&self, instances: &[SocketAddr]) {
         for address in instances {
             wait("a last look", || {
@@ -132,7 +134,8 @@ impl History {
         println!("{} commits, {} snapshots", self.acknowledged().iter().sum::<u64>(), seen.len());
     }
 
-    /// Records and checks a history of a writer and two readers. Returns each accident's times without a commit, sorted.
+    /// Records and checks a history on a writer and two readers. Returns, for each fault, the sorted durations without
+    /// a commit.
     pub fn suffer(&self, cluster: &Cluster, accidents: &[Accident]) -> Vec<(&'static str, Vec<Duration>)> {
         let (rounds, port) = (rounds(), cluster.server.port);
         let mut silences: Vec<_> = accidents.iter().map(|(name, _)| (*name, Vec::new())).collect();

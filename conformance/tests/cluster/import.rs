@@ -1,4 +1,4 @@
-//! `redoubt import` from a real PostgreSQL.
+//! Tests `redoubt import` from a real PostgreSQL server.
 
 mod accounting;
 mod comparing;
@@ -14,7 +14,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::process::{Child, Command, Stdio};
 
-/// On the target, a call waits while the test holds the advisory lock. That stops an import at a known step.
+/// A function that blocks on the target while the test holds an advisory lock. This pauses an import at a known step.
 const GATE: &str = "CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql
                     AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(7); RETURN true; END'";
 const AT_GATE: &str =
@@ -25,7 +25,7 @@ const LEFT_ON_SOURCE: &str = "SELECT slot_name FROM pg_replication_slots
 struct Servers {
     postgres: Postgres,
     redoubt: Server,
-    /// The two arguments of the command.
+    /// The source and (below) target URIs that are passed to the command.
     source: String,
     target: String,
 }
@@ -39,7 +39,7 @@ impl Drop for Running {
 }
 
 impl Servers {
-    /// With a session on each.
+    /// Starts both servers, and opens a session on each.
     fn start() -> (Servers, Client, Client) {
         Servers::of(Postgres::start(), "--postgres-version=15")
     }
@@ -81,7 +81,7 @@ impl Servers {
         self.postgres.client().check(LEFT_ON_SOURCE, "");
     }
 
-    /// Everyone but the superuser needs TLS and a password. Returns the certificate's path.
+    /// Requires TLS and a password for every role except the superuser. Returns the certificate's path.
     fn require_tls(&mut self) -> String {
         let (data, made) = (
             self.postgres.home.join("server/data"),
@@ -121,7 +121,7 @@ fn printed(command: &mut Command, succeeds: bool, expected: &[&str]) -> String {
     text
 }
 
-/// Without comments, and with each table's rows sorted.
+/// Returns a dump's lines without comments, and with each table's rows sorted.
 fn dump(program: &str, uri: &str) -> Vec<String> {
     let text = printed(Command::new(program).arg(uri).env("PGTZ", "UTC"), true, &[]);
     let (mut lines, mut first_row) = (Vec::new(), 0);
@@ -143,7 +143,7 @@ fn dump(program: &str, uri: &str) -> Vec<String> {
 fn pgbench_is_imported_with_a_kill_on_the_way_and_can_go_back() {
     let (mut servers, mut old, mut new) = Servers::start();
     printed(Command::new(pgbench()).args(["-iq", "--foreign-keys", &servers.source]), true, &[]);
-    // Tables are copied by size: the accounts and the orders before the kill, and the others after it.
+    // Tables are copied in order of size: the accounts and the orders before the kill, and the others after it.
     old.run(&format!(
         "{GATE}; CREATE TABLE orders (id serial PRIMARY KEY, pad char(900)) WITH (fillfactor = 10);
          CREATE TABLE gated (pad char(900) CHECK (gate())) WITH (fillfactor = 10);

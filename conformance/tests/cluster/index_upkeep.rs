@@ -1,4 +1,4 @@
-//! Indexes that shed dead entries beside readers, and autovacuum over restarts and failovers.
+//! Tests the removal of dead index entries while readers run, and autovacuum across restarts and failovers.
 
 use crate::{Client, Cluster, wait};
 use redoubt_conformance::{Server, members, scratch_dir, unused_port};
@@ -95,7 +95,7 @@ fn a_slow_table_holds_up_no_other_and_counters_survive_a_failover() {
     let slow = "SELECT count(*) FROM pg_stat_progress_vacuum WHERE relid = 'slow'::regclass";
     wait("a worker is busy", || writer.run(slow) == "1");
     writer.run("CREATE TABLE other AS SELECT generate_series(1, 1500)");
-    // The round that finds this table has saved the counters of the first.
+    // The autovacuum round that finds this table has also saved the counters of the first table.
     wait("another works", || writer.run("SELECT pg_stat_get_autovacuum_count('other'::regclass)") == "1");
     writer.check(slow, "1");
     cluster.kill("writer");
@@ -166,7 +166,7 @@ fn a_graph_beyond_memory_is_whole_and_vacuum_frees_its_nodes() {
     client.check(all, "140");
     let size = |client: &mut Client| client.run("SELECT pg_relation_size('graph')").parse::<u64>().unwrap();
     let built = size(&mut client);
-    // The second vacuum finds the blocks free that the first has taken out of the tree.
+    // The second vacuum frees the blocks that the first one unlinked from the tree.
     for sql in ["DELETE FROM t WHERE n > 0", "VACUUM t", "DELETE FROM t", "VACUUM t", &fill(1000)] {
         client.run(sql);
     }

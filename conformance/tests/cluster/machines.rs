@@ -1,5 +1,5 @@
-//! Three machines made of network namespaces, over IPv6. Each has an etcd, two storage nodes and an instance. The test's
-//! own thread is in a fourth namespace, with the bridge.
+//! Simulates three machines with network namespaces, over IPv6. Each has an etcd, two storage nodes and an instance.
+//! The test's own thread runs in a fourth namespace, which has the bridge.
 
 mod commands;
 mod copies;
@@ -31,7 +31,7 @@ fn ask(machine: usize, sql: &str) -> Result<String, String> {
 struct Network {
     home: PathBuf,
     token: String,
-    /// By their directories.
+    /// The running processes, keyed by their directories.
     running: BTreeMap<String, Child>,
 }
 
@@ -92,7 +92,7 @@ impl Network {
         output(Command::new(redoubt_binary()).args(words.split(' ')).current_dir(&self.home))
     }
 
-    /// Instances come first, and wait for the nodes.
+    /// Starts all members. The instances start first, and wait for the nodes.
     fn start_cluster(&mut self) {
         MACHINES.into_iter().for_each(|machine| self.start_etcd(machine));
         let init = format!(
@@ -136,7 +136,8 @@ impl Drop for Network {
     }
 }
 
-/// Waits for a writer other than `not` with so many readers, asking through one machine. Returns the writer's machine.
+/// Waits for a writer on a machine other than `not`, with `readers` readers, by querying the machine `through`. Returns
+/// the writer's machine.
 fn writer(through: usize, not: usize, readers: usize) -> usize {
     let sql = format!(
         "SELECT right(aurora_db_instance_identifier(), 1) FROM pg_stat_replication WHERE state = 'streaming' HAVING count(*) >= {readers}"
@@ -149,7 +150,7 @@ fn writer(through: usize, not: usize, readers: usize) -> usize {
     found
 }
 
-/// Each is given the writer's machine and another one.
+/// A named fault. Its function receives the writer's machine and another machine.
 type Accident = (&'static str, fn(&mut Network, &History, usize, usize));
 
 const ACCIDENTS: [Accident; 4] = [
@@ -174,7 +175,7 @@ const ACCIDENTS: [Accident; 4] = [
     ("etcd down", |network, history, _, _| {
         MACHINES.into_iter().for_each(|machine| network.kill(&format!("etcd{machine}")));
         let begun = Instant::now();
-        // For longer than any lease.
+        // This lasts longer than any lease.
         while begun.elapsed().as_secs() < 3 {
             history.wait_for_some_progress();
             assert_eq!(
@@ -186,7 +187,7 @@ const ACCIDENTS: [Accident; 4] = [
     }),
 ];
 
-/// Node 1 is replaced while it runs, and node 2 after its end. Then the volume has to do without machine 3.
+/// Replaces node 1 while it runs, and node 2 after it has exited. Then the volume has to work without machine 3.
 fn replace_nodes(network: &mut Network, history: &History) {
     let change = |network: &Network, words: &str| network.redoubt(&format!("ctl node {words} -D instance2"));
     wait("etcd serves", || change(network, "list").is_ok());
@@ -215,7 +216,7 @@ fn replace_nodes(network: &mut Network, history: &History) {
     history.wait_for_some_progress();
 }
 
-/// From the writer and from each reader, over the two readers.
+/// Runs a query from the writer and from each reader, distributed across the two readers.
 fn divide_a_query() {
     const QUERY: &str =
         "SELECT count(*), sum(n) FROM (SELECT g % 50, count(DISTINCT g) AS n FROM many GROUP BY 1) s";
@@ -265,7 +266,7 @@ fn survive(mut network: Network) {
 
 #[test]
 fn three_machines_survive_the_loss_of_one() {
-    // Fetched while this thread still has the real network.
+    // Download etcd while this thread still has the real network.
     etcd();
     let alone = crate::MACHINE.write();
     let test = std::thread::spawn(|| {

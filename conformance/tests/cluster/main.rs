@@ -1,4 +1,4 @@
-//! A writer and readers on one volume: what readers show, failover, and the addresses.
+//! Tests a writer and readers on one volume: the data that readers see, failover, and the cluster's addresses.
 
 mod addresses;
 mod archive;
@@ -45,10 +45,11 @@ use std::process::Command;
 use std::sync::{RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
-/// A cluster's own ports, then those that tests give to endpoints and metrics, then the one that reserves them.
+/// The number of ports per cluster: its own, then those that tests use for endpoints and metrics, and finally the one
+/// that reserves the range.
 const PORTS: u16 = 40;
 
-/// The test with etcd has the processors to itself.
+/// Tests hold this lock for reading. The three-machine test with etcd holds it for writing, to have all CPUs to itself.
 static MACHINE: RwLock<()> = RwLock::new(());
 
 #[track_caller]
@@ -71,7 +72,7 @@ struct Cluster {
     _turn: RwLockReadGuard<'static, ()>,
 }
 
-/// Consecutive ports, below those that the kernel gives to clients.
+/// Reserves a range of consecutive ports below the kernel's ephemeral ports.
 fn reserve_ports() -> (u16, TcpListener) {
     let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
     let reserve = |first: u16| {
@@ -86,7 +87,7 @@ impl Cluster {
         Self::start_with(readers, |_| settings.iter().map(|setting| format!("-c{setting}")).collect())
     }
 
-    /// Unless a test says otherwise, nobody is given up for being slow.
+    /// Starts a cluster. Unless the test overrides them, the timeouts are so long that no slow member is evicted.
     fn start_with(readers: usize, arguments: impl FnOnce(u16) -> Vec<String>) -> Self {
         Self::start_at(&redoubt_binary(), scratch_dir("cluster").join("data"), readers, arguments)
     }
@@ -117,7 +118,7 @@ impl Cluster {
         Client::connect(self.server.port)
     }
 
-    /// A session at the reader address that sees every commit before its transactions.
+    /// Opens a session at the reader address that sees every commit made before its transactions.
     fn reader(&self) -> Client {
         Client::connect(self.server.port + 1).after("SET redoubt.read_consistency = session")
     }
@@ -147,7 +148,7 @@ impl Cluster {
         members::kill_9(&self.server.dir, member);
     }
 
-    /// Stops a member until what is returned is dropped.
+    /// Suspends a member until the returned guard is dropped.
     fn pause(&self, member: &str) -> Paused {
         let paused = Paused(members::pid(&self.server.dir, member));
         members::signal(&self.server.dir, member, "-STOP");
@@ -160,7 +161,7 @@ impl Cluster {
         command
     }
 
-    /// What `redoubt WORDS -D DIR` prints, without the fate of sessions.
+    /// Returns the output of `redoubt WORDS -D DIR`, without the lines about moved or ended sessions.
     fn run(&self, words: &str) -> String {
         Vec::from_iter(self.run_in_full(words).lines().filter(|line| !line.starts_with("session"))).join("\n")
     }
@@ -240,14 +241,14 @@ impl Client {
         self
     }
 
-    /// Compares the rows, or the error.
+    /// Runs SQL and asserts that its rows, or its error, equal `expect`.
     #[track_caller]
     fn check(&mut self, sql: &str, expect: &str) {
         assert_eq!(self.attempt(sql).unwrap_or_else(|error| error), expect, "{sql}");
     }
 }
 
-/// Rows as `psql -At` prints them, or SQLSTATE and message, or `closed`.
+/// Returns a response's rows as `psql -At` prints them. The error is the SQLSTATE and message, or `closed`.
 fn text_of(messages: &[Message]) -> Result<String, String> {
     if let Some(error) = messages.iter().find(|message| message.kind == b'E') {
         return Err(error.error());

@@ -1,4 +1,4 @@
-//! What an operator does to a running cluster: a new binary, a paused reader, a clone, a backtrack.
+//! Tests maintenance of a running cluster: a new binary, a paused reader, a clone and a backtrack.
 
 use crate::{Client, Cluster, WHO, reserve_ports, wait};
 use redoubt_conformance::{Server, members, redoubt_binary, scratch_dir};
@@ -9,7 +9,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// As a package manager does. By another process: a file that any child of this one has open for writing cannot be run.
+/// Replaces a binary as a package manager does. It uses another process, because a file cannot be executed while any
+/// child of this process has it open for writing.
 pub fn install(from: &Path, to: &Path) {
     assert!(
         Command::new("cp").arg("--remove-destination").args([from, to]).status().expect("cp runs").success()
@@ -26,7 +27,7 @@ fn parent_of(pid: &str) -> String {
     status.lines().find_map(|line| line.strip_prefix("PPid:")).expect("a parent").trim().into()
 }
 
-/// No statement of two sessions fails while `upgrade` runs. Returns the one that writes.
+/// Checks that no statement of two sessions fails while `upgrade` runs. Returns the session that writes.
 pub fn upgrade_under_load(writers: u16, readers: u16, upgrade: impl FnOnce() -> String) -> Client {
     let mut writer =
         Client::connect(writers).after("CREATE TABLE t (n int); PREPARE put AS INSERT INTO t VALUES (1)");
@@ -161,7 +162,7 @@ fn a_clone_has_readers_and_is_backtracked_with_them() {
     clone.wait_until_whole();
     assert_eq!(clone.run("ctl detach"), "the volume has all of its pages");
     clone.reader().check(&format!("{WHO}, count(*) FROM t"), "instance-2|t|2000");
-    // The reader fetches pages that were never written, and their origin is gone.
+    // The reader fetches pages that the clone never wrote, after their origin has been removed.
     assert_eq!(clone.run("ctl failover"), "instance-2 is the writer");
     assert!(!Server::log(&clone.server.dir).contains("an inherited page cannot be read"));
 }

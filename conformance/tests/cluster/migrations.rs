@@ -1,7 +1,8 @@
-//! Migrations under load at each isolation level, with a reader and failovers. Every snapshot on every instance has all
-//! the money, whole invoices and no orphans, and the same rows through indexes as without.
+//! Tests schema migrations under load at each isolation level, with a reader and failovers. Every snapshot on every
+//! instance must have the correct total balance, complete invoices and no orphans, and the same rows with and without
+//! indexes.
 //!
-//! Each recipe runs once, and more often for `REDOUBT_MIGRATION_SECONDS`.
+//! Each migration recipe runs once, and is repeated for `REDOUBT_MIGRATION_SECONDS` if that is set.
 
 mod index_builds;
 mod recipes;
@@ -14,16 +15,17 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
-/// Has no factor in common with the number of recipes, so that a long run interrupts each.
+/// The number of recipes between failovers. It is coprime to the total number of recipes, so that a long run interrupts
+/// each of them.
 const RECIPES_PER_FAILOVER: usize = 5;
 const BY_INDEX: &str =
     "SET LOCAL enable_seqscan = off; SET LOCAL enable_indexscan = on; SET LOCAL enable_bitmapscan = off";
 const BY_TABLE: &str =
     "SET LOCAL enable_seqscan = on; SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
-/// After these a client tries again: conflicts, and what a failover does to a session.
+/// The errors after which a client retries: conflicts, and the effects of a failover on a session.
 const TRANSIENT: &[&str] = &["40001", "40P01", "closed", "57P0", "72000", "57014 this reader"];
 
-/// Queries, and what they answer in every snapshot.
+/// Queries, with the result that they must return in every snapshot.
 const INVARIANTS: &[(&str, &str)] = &[
     ("SELECT count(state::text), sum(balance) FROM account WHERE id > 0", "100|10000"),
     ("SELECT count(*), sum(balance) FROM account WHERE branch >= 0", "100|10000"),
@@ -32,7 +34,8 @@ const INVARIANTS: &[(&str, &str)] = &[
     ("SELECT count(*), sum(balance) FROM statement WHERE id > 0", "100|10000"),
     ("SELECT * FROM invoice WHERE NOT EXISTS (SELECT FROM customer WHERE id = invoice.customer)", ""),
     ("SELECT * FROM line WHERE NOT EXISTS (SELECT FROM invoice WHERE id = line.invoice)", ""),
-    // A rewriting ALTER TABLE is not MVCC-safe. The locks come before the snapshot, so that none lies in between.
+    // A rewriting ALTER TABLE is not MVCC-safe. The locks are taken before the snapshot, so that no rewrite can happen
+    // in between.
     (
         "LOCK invoice, line IN ACCESS SHARE MODE;
          SELECT * FROM invoice WHERE total IS DISTINCT FROM (SELECT sum(amount) FROM line WHERE line.invoice = id)",
@@ -40,17 +43,17 @@ const INVARIANTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The statements of a transaction at an isolation level.
+/// A function that runs the statements of one transaction at an isolation level.
 type Work = fn(&mut Client, &mut Dice, &str) -> Result<(), String>;
 
 struct Load {
-    /// How many transactions each client has committed.
+    /// The number of transactions that each client has committed.
     commits: Vec<AtomicUsize>,
     recipes_done: AtomicUsize,
     is_over: AtomicBool,
 }
 
-/// Ends the other clients when one ends.
+/// A guard that stops the other clients when one exits.
 struct Ending<'a>(&'a Load);
 
 impl Drop for Ending<'_> {
@@ -104,13 +107,13 @@ impl Load {
         self.is_over.load(SeqCst)
     }
 
-    /// Repeats a step, in a new session whenever an accident has ended the last.
+    /// Repeats a step until the run is over, reconnecting whenever a fault has ended the session.
     fn repeat(&self, port: u16, mut step: impl FnMut(&mut Client) -> Result<(), String>) {
         let _ending = Ending(self);
         let check = |error: &str| assert!(TRANSIENT.iter().any(|start| error.starts_with(start)), "{error}");
         while !self.is_over() {
             let session = Client::connect_at(local(port), "postgres").and_then(|mut client| {
-                // Sessions end now and then, or those of a promoted reader would stay on the writer.
+                // Reconnect periodically, because otherwise the sessions of a promoted reader would stay on the writer.
                 for _ in (0..100).take_while(|_| !self.is_over()) {
                     if let Err(error) = step(&mut client) {
                         check(&error);
@@ -139,7 +142,7 @@ impl Load {
     }
 
     fn migrate(&self, client: &mut Client) -> Result<(), String> {
-        // An interrupted build leaves an index that is not valid.
+        // An interrupted build leaves an invalid index behind.
         for index in ask(client, "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid")?.lines() {
             ask(client, &format!("DROP INDEX CONCURRENTLY {index}"))?;
         }
@@ -160,9 +163,10 @@ impl Load {
     }
 }
 
-/// Above READ COMMITTED it writes back what it has read, so that a missed conflict changes the sum.
+/// Transfers money between two accounts. Above READ COMMITTED it writes back the values that it has read, so that a
+/// missed conflict changes the sum.
 fn transfer(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
-    // The snapshot is older than the locks.
+    // Take the snapshot before the locks.
     ask(client, "SELECT 1")?;
     let (first, amount) = (dice.between(1, 99), dice.between(-9, 9));
     for (id, amount) in [(first, amount), (dice.between(first + 1, 100), -amount)] {
@@ -180,7 +184,7 @@ fn transfer(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), Str
     Ok(())
 }
 
-/// Deletes a customer with all that refers to it, or makes it again. Each level has customers of its own.
+/// Deletes a customer with all rows that reference it, or recreates it. Each isolation level has its own customers.
 fn reorder(client: &mut Client, dice: &mut Dice, level: &str) -> Result<(), String> {
     let id = dice.roll(10) * LEVELS.len() + LEVELS.iter().position(|other| *other == level).expect("a level");
     if ask(client, &format!("DELETE FROM customer WHERE id = {id} RETURNING id"))?.is_empty() {

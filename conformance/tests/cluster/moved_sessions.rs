@@ -1,4 +1,5 @@
-//! A session that outlasts a switchover is the same session. The generator `sessions` compares more of it with PostgreSQL.
+//! Tests that a session keeps its state across a switchover. The differential generator `sessions` compares more of
+//! that state with PostgreSQL.
 
 use crate::network::output;
 use crate::{Client, Cluster, WHO, wait};
@@ -13,7 +14,7 @@ fn start(settings: &[&str]) -> Cluster {
     })
 }
 
-/// Runs `during` while the writer steps down. Returns what `ctl failover` has printed.
+/// Runs `during` while the writer steps down. Returns the output of `ctl failover`.
 fn switch_over(cluster: &Cluster, during: impl FnOnce()) -> String {
     let mut tied = cluster.writer().after("DECLARE c CURSOR WITH HOLD FOR SELECT");
     std::thread::scope(|scope| {
@@ -39,7 +40,7 @@ fn listeners_get_what_is_sent_before_they_arrive() {
     let (mut sender, mut sent) = (cluster.instance(2), vec!["old writer".to_owned()]);
     let said = switch_over(&cluster, || {
         peer.run("COMMIT");
-        // It can notify from the promotion on, before any session has arrived.
+        // The new writer can notify as soon as it is promoted, before any session has been moved to it.
         while sent.len() < 20 {
             let payload = sent.len().to_string();
             match sender.attempt(&format!("NOTIFY news, '{payload}'")) {
@@ -58,7 +59,7 @@ fn listeners_get_what_is_sent_before_they_arrive() {
 #[test]
 fn a_listener_without_its_manifest_is_closed() {
     let cluster = start(&[]);
-    // The writer cannot store its manifest in the place of a directory.
+    // A directory at the manifest's path prevents the writer from storing it.
     std::fs::create_dir_all(cluster.server.dir.join("meta/metadata/instances/sessions-writer"))
         .expect("made");
     let (mut listener, mut other) = (cluster.writer().after("LISTEN news"), cluster.writer());
@@ -149,7 +150,8 @@ fn state_moves_and_a_terminated_session_does_not() {
     stale.check("EXECUTE p", "42P01 relation \"dropped\" does not exist");
 }
 
-/// A writer that waited for its console's request would outlast the time for which the router holds sessions.
+/// If the writer waited for its console's request, the failover would take longer than the router keeps sessions
+/// waiting.
 #[test]
 fn the_writers_console_fails_over_without_waiting_for_itself() {
     const CONSOLE_OFFSET: u16 = 20;

@@ -1,4 +1,4 @@
-//! Three machines made of network namespaces, over IPv6, and a fourth for the clients, which has the bridge.
+//! Simulates three machines with network namespaces, over IPv6. A fourth namespace has the clients and the bridge.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ pub fn namespace(machine: usize) -> String {
     format!("redoubt-{}-{machine}", std::process::id())
 }
 
-/// What a command prints, or why it failed.
+/// Runs a command, and returns its output or its error message.
 pub fn output(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = |bytes| String::from_utf8_lossy(bytes).trim_end().to_owned();
@@ -32,7 +32,7 @@ pub fn ip(words: &str) -> Result<String, String> {
     output(Command::new("ip").args(words.split(' ')))
 }
 
-/// Makes the namespaces, and moves the calling thread into the clients'.
+/// Creates the namespaces, and moves the calling thread into the clients' namespace.
 pub fn make() -> Result<(), String> {
     let hub = namespace(CLIENTS);
     ip(&format!("netns add {hub}"))?;
@@ -55,7 +55,8 @@ pub fn make() -> Result<(), String> {
     rustix::thread::move_into_link_name_space(hub.as_fd(), None).map_err(|error| error.to_string())
 }
 
-/// While it is cut off, packets between a machine and the others go to nobody. Clients still reach it.
+/// Partitions a machine from the others, or reconnects it. Packets between them are dropped meanwhile, but clients can
+/// still reach it.
 pub fn set_cut_off(machine: usize, is_cut_off: bool) {
     let others = MACHINES.into_iter().filter(|other| *other != machine);
     for (from, to) in others.flat_map(|other| [(machine, other), (other, machine)]) {

@@ -1,6 +1,8 @@
-//! Copies of a page that are intact but differ: `ctl check` and the scrub find them, and only `ctl repair` changes them.
+//! Tests copies of a page that are intact but differ: `ctl check` and the scrub find them, and only `ctl repair`
+//! changes them.
 //!
-//! Release 0.4.0 makes such copies by itself. The other tests write them into the page stores of a stopped cluster.
+//! Release 0.4.0 can produce such copies on its own. The other tests write them into the page stores of a stopped
+//! cluster.
 
 use crate::releases::{format_of, last_release};
 use crate::wait;
@@ -23,7 +25,7 @@ const MASTER_KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a
 const TABLES: [&str; 3] = ["outdated", "lacking", "diverged"];
 const DAMAGED: i32 = 16;
 
-/// A small log, and no cache that outlasts a start.
+/// Settings for a small log, and for no cache that survives a restart.
 const SETTINGS: [&str; 8] = [
     "-crestart_after_crash=off",
     "-cautovacuum=off",
@@ -35,19 +37,19 @@ const SETTINGS: [&str; 8] = [
     "-credoubt.column_cache=0",
 ];
 
-/// A data directory. An embedded one is encrypted.
+/// A data directory under test. An embedded one is encrypted.
 struct Home {
     dir: PathBuf,
     is_embedded: bool,
     metrics_port: u16,
 }
 
-/// What becomes of a node's copy of a table's only page.
+/// The damage to apply to a node's copy of a table's only page.
 #[derive(Clone, Copy)]
 enum Fault {
-    /// It is as before the last row was inserted.
+    /// The page is reverted to its state before the last insert.
     Older,
-    /// It lacks that row under the same LSN.
+    /// The page loses the last row, but keeps its LSN.
     Altered,
     Missing,
 }
@@ -59,7 +61,7 @@ impl Home {
         Self { dir, is_embedded, metrics_port: unused_port() }
     }
 
-    /// The tables have two rows each, and only the page stores have them.
+    /// Creates a directory whose tables have two rows each, which exist only in the page stores.
     fn with_tables(is_embedded: bool) -> Self {
         let home = Self::new(is_embedded);
         let server = home.start();
@@ -92,7 +94,8 @@ impl Home {
         self.start_binary(&redoubt_binary())
     }
 
-    /// Each start begins a chunk of the log, and a node keeps only the last two. Returns when the older ones are gone.
+    /// Starts the server and waits until the old log chunks are recycled. Each start begins a new chunk, and a node
+    /// keeps only the last two.
     fn start_and_coalesce(&self) -> Server {
         let server = self.start();
         wait("old chunks are recycled", || match self.is_embedded {
@@ -120,7 +123,7 @@ impl Home {
         members::kill_9(&self.dir, &format!("node-{node}"));
     }
 
-    /// Starts a node, and waits until it has caught up.
+    /// Restarts a node, and waits until it has caught up.
     fn revive(&self, binary: &Path, node: u64) -> Member {
         let words = ["start", "--processes", "--node", &node.to_string(), "-credoubt.log_lazy_size=16MB"];
         let member = Member::run_binary(binary, &self.dir, &words);
@@ -148,7 +151,7 @@ impl Home {
         serde_json::from_str(&self.ctl(&format!("{words} --json"), exit_code)).expect("JSON")
     }
 
-    /// The pages that the status lists.
+    /// Returns the number of differing pages that the status lists.
     fn recorded_pages(&self) -> usize {
         members::status(&self.dir)["damage"][0]["copies"]["pages"].as_array().map_or(0, Vec::len)
     }
@@ -160,7 +163,7 @@ impl Home {
         Cipher::new(key.try_into().expect("its length"))
     }
 
-    /// Changes the page store of a stopped node through the store's own interface, so every checksum is right.
+    /// Modifies the page store of a stopped node through the store's own interface, so that all checksums stay valid.
     fn damage(&self, node: u16, faults: &[(&str, Fault)]) {
         let files =
             self.dir.join(if self.is_embedded { "volume".into() } else { format!("node-{node}/data") });
@@ -213,7 +216,7 @@ fn has(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|window| window == text.as_bytes())
 }
 
-/// The entry for a table's first page in the document of `ctl repair`.
+/// Returns the entry for a table's first page in the JSON report of `ctl repair`.
 #[track_caller]
 fn evidence_of<'a>(document: &'a Value, table: &str) -> &'a Value {
     let owner = format!("block 0 of {table} in database postgres");
@@ -222,7 +225,7 @@ fn evidence_of<'a>(document: &'a Value, table: &str) -> &'a Value {
     found.unwrap_or_else(|| panic!("{table} is not in {document:#}"))
 }
 
-/// One field of each copy.
+/// Returns one field of each copy in a page's entry.
 fn column(evidence: &Value, name: &str) -> Vec<u64> {
     let copies = evidence["copies"].as_array().expect("copies");
     copies.iter().map(|copy| copy[name].as_u64().unwrap_or(0)).collect()
@@ -239,7 +242,7 @@ fn an_encrypted_embedded_server_repairs_only_what_it_is_told() {
     let server = home.start_and_coalesce();
     home.expect("check --copies", DAMAGED, ", 3 differ");
     assert_eq!((home.recorded_pages(), home.metric("redoubt_differing_pages")), (3, 3.0));
-    // A check of the tables alone resolves nothing.
+    // A check of the tables alone does not clear the recorded differences.
     home.ctl("check -d template1", 0);
     assert_eq!(home.recorded_pages(), 3);
 
@@ -298,7 +301,7 @@ fn a_copy_that_coalescing_overwrites_can_be_restored() {
     }
 }
 
-/// The damaged copies are the majority, and have the higher LSN.
+/// The damaged copies are in the majority and have the higher LSN.
 #[test]
 fn diverged_nodes_are_repaired_from_the_minority() {
     let home = Home::with_tables(false);
@@ -322,7 +325,7 @@ fn diverged_nodes_are_repaired_from_the_minority() {
     home.expect("repair --keep 1 --all", 1, "2 repaired, 1 not repaired");
     home.expect(&format!("repair --keep 1 --page {}", diverged["page"]), 0, "1 repaired");
 
-    // Node 1 has to get past the record that it cannot apply, or its log would fill.
+    // Node 1 has to skip the record that it cannot apply, or its log would fill up.
     assert_eq!(server.stop(), Some(0));
     drop(node);
     assert_eq!(home.start().stop(), Some(0));
@@ -339,7 +342,7 @@ fn the_scrub_reports_a_difference_and_leaves_it() {
     let home = Home::with_tables(true);
     home.damage(2, &[("lacking", Fault::Missing)]);
     let server = home.start_and_coalesce();
-    // It begins after a minute, and compares 64 pages a second.
+    // The scrub begins after a minute, and compares 64 pages per second.
     let begun = std::time::Instant::now();
     while home.metric("redoubt_differing_pages") < 1.0 {
         assert!(begun.elapsed().as_secs() < 600, "the scrub has found nothing:\n{}", server.log_tail());
@@ -359,7 +362,7 @@ fn nodes_of_the_last_release_are_named_and_keep_serving() {
     let server = home.start();
     home.kill(3);
     fs::remove_dir_all(home.dir.join("node-3")).expect("removed");
-    // As on a machine of its own, which the upgrade has not reached.
+    // Simulate a node on a separate machine that has not been upgraded yet.
     fs::write(home.dir.join("REDOUBT_VERSION"), format!("{} processes\n", format_of(&old))).expect("written");
     let _node = home.revive(&old, 3);
     for (words, exit_code) in [("check --copies", 1), ("check", 0)] {
@@ -370,12 +373,12 @@ fn nodes_of_the_last_release_are_named_and_keep_serving() {
     assert_eq!(server.psql("CREATE TABLE t AS SELECT 1; TABLE t").lines().last(), Some("1"));
 }
 
-/// A node of 0.4.0 that catches up by pages drops the records that only its log has.
+/// A node of release 0.4.0 that catches up by state transfer drops the records that only its own log contains.
 #[test]
 fn what_the_last_release_has_damaged_is_repaired() {
     const LOAD: &str = "INSERT INTO filler SELECT string_agg(gen_random_uuid()::text, '')
         FROM generate_series(1, 40) g, generate_series(1, 8000) h GROUP BY h";
-    // 0.4.0 has format 5.
+    // Release 0.4.0 uses format 5.
     let Some(old) = last_release().filter(|old| format_of(old) == "5") else { return };
     let home = Home::new(false);
     let server = home.start_binary(&old);

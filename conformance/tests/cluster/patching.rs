@@ -1,4 +1,4 @@
-//! Sessions with TLS and advisory locks, through switchovers and upgrades.
+//! Tests that sessions with TLS and advisory locks survive switchovers and upgrades.
 
 mod drivers;
 mod openssl_client;
@@ -15,14 +15,15 @@ use std::process::{Command, Stdio};
 const IDENTITY: &str =
     "SELECT ssl, version, client_dn, current_user, cipher, client_serial, pid, inet_client_port()
                         FROM pg_stat_ssl WHERE pid = pg_backend_pid();";
-/// Its clients fail if they get lock 1, which a psql holds. They queue for lock 2, and go on until they are told to end.
+/// The pgbench script. Its clients fail if they acquire lock 1, which a psql session holds. They queue for lock 2, and
+/// run until the test ends them.
 const LOAD: &str = "SELECT 1 / (NOT pg_try_advisory_lock(1))::int;
     SELECT pg_advisory_lock(2);
     UPDATE load SET n = n + 1;
     SELECT 1 / pg_advisory_unlock(2)::int;
     SELECT ending::int FROM load;";
 
-/// A folder with the certificates of the server and of a client.
+/// A directory with the certificates of the server and of a client.
 pub struct Certificates(PathBuf);
 
 impl Certificates {
@@ -63,7 +64,8 @@ impl Certificates {
         session
     }
 
-    /// Two psql and two clients of pgbench notice nothing of each step, and nobody gets a lock that one of them holds.
+    /// Checks that two psql sessions and two pgbench clients are unaffected by each step, and that no session acquires
+    /// a lock that one of them holds.
     pub fn check_under_load(&self, port: u16, options: &str, steps: &[&dyn Fn()]) {
         let mut sessions = ["TLSv1.2", "TLSv1.3"].map(|version| {
             let mut session = self.psql(port, &format!("{options} ssl_max_protocol_version={version}"));
@@ -105,7 +107,8 @@ fn ask(session: &mut OpenSession, sql: &str) -> String {
     session.printed.join(" ")
 }
 
-/// The role `app` logs in with its certificate and its password, bound to the channel.
+/// Checks sessions across switchovers and upgrades. The role `app` logs in with its certificate and its password, with
+/// channel binding.
 fn check_cluster(switchovers: usize, upgrades: usize) {
     let certificates = Certificates::new();
     let cluster = Cluster::start_with(1, |_| [certificates.settings(), vec!["--copies=1".into()]].concat());
@@ -178,7 +181,7 @@ fn sessions_of_rustls_are_closed_cleanly_in_a_switchover() {
 fn nobody_takes_a_lock_on_its_way_and_ended_sessions_are_named() {
     let cluster =
         Cluster::start_with(1, |_| vec!["--copies=1".into(), "-credoubt.switchover_wait_ms=2s".into()]);
-    // Listeners arrive first, and keep the holder on its way for a while.
+    // Listeners are moved first, which delays the move of the lock's holder.
     let _listeners: Vec<_> = (0..40).map(|_| cluster.writer().after("LISTEN news")).collect();
     let mut holder = cluster.writer().after("SELECT pg_advisory_lock(1)");
     let mut rival = cluster.instance(2).after("SELECT pg_advisory_lock(2)");
@@ -226,7 +229,8 @@ fn a_lock_is_kept_when_the_successor_dies_in_a_switchover() {
     holder.check("SELECT pg_advisory_unlock(1)", "t");
 }
 
-/// A writer of release 0.4.0 takes no manifest, nor does one whose metadata store fails just then.
+/// A writer of release 0.4.0 does not consume the session manifest, nor does one whose metadata store fails at that
+/// moment.
 #[test]
 fn a_manifest_that_a_writer_did_not_take_binds_no_later_one() {
     let cluster =
@@ -265,7 +269,7 @@ fn an_upgrade_waits_for_a_writer_that_takes_minutes() {
     let mut open = cluster.writer().after("BEGIN");
     let mut upgrade = cluster.command("ctl upgrade").stderr(Stdio::piped()).spawn().expect("it starts");
     let notes = BufReader::new(upgrade.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    // One comes every 30 s.
+    // The command prints this message every 30 s.
     assert_eq!(
         notes.filter(|note| note.contains("still waiting for instance-1 to hand over")).take(5).count(),
         5

@@ -1,6 +1,7 @@
-//! Kills and switchovers under TPC-B, with the default settings: nothing acknowledged is missing, and all instances agree.
+//! Tests kills and switchovers under TPC-B with the default settings: no acknowledged commit may be lost, and all
+//! instances must agree.
 //!
-//! `REDOUBT_CHART` names a file for the distribution of the times without a commit (`make failover`).
+//! `REDOUBT_CHART` names a file for a chart of the durations without a commit (`make failover`).
 
 use crate::Cluster;
 use crate::histories::{ACCIDENTS, History, SCHEMA};
@@ -12,7 +13,7 @@ const SUMS: &str = "SELECT count(*), sum(delta), (SELECT sum(abalance) FROM pgbe
                     (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches)
                     FROM pgbench_history";
 
-/// How many transactions were acknowledged. A kill ends the run early.
+/// Runs pgbench, and returns the number of acknowledged transactions. A kill ends the run early.
 fn pgbench(port: u16, words: &str) -> i64 {
     let mut command = Command::new(redoubt_conformance::pgbench());
     command.args(["-h", "127.0.0.1", "-U", "postgres", "-p", &port.to_string()]).args(words.split(' '));
@@ -23,7 +24,7 @@ fn pgbench(port: u16, words: &str) -> i64 {
     count.map_or(0, |count| count.parse().expect("a number"))
 }
 
-/// For each accident, the share of its rounds that took up to a time.
+/// Draws, for each fault, the cumulative distribution of the time without a commit.
 fn chart(silences: &[(&str, Vec<Duration>)]) -> Result<String, std::fmt::Error> {
     let most_ms = silences.iter().flat_map(|(_, times)| times).max().map_or(1, Duration::as_millis);
     let step_ms = most_ms.div_ceil(500) * 100;

@@ -1,4 +1,4 @@
-//! PgBouncer in front of a cluster, set up as `docs/operations.md` says.
+//! Tests PgBouncer in front of a cluster, configured as `docs/operations.md` describes.
 
 use crate::{Client, Cluster, WHO, local, wait};
 use redoubt_conformance::{Daemon, project_path, scratch_dir, unused_port};
@@ -17,7 +17,7 @@ fn start(cluster: &Cluster, port: u16) -> Daemon {
     let access =
         format!("listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\n");
     fs::write(&file, settings + &access).expect("written");
-    // It refuses to run as root.
+    // PgBouncer does not run as root.
     let user = (file.metadata().expect("it exists").uid() == 0).then_some("--user=nobody");
     Daemon::start(Daemon::command("pgbouncer").arg("--quiet").args(user).arg(file), port)
 }

@@ -1,4 +1,4 @@
-//! What a reader shows, and what it refuses.
+//! Tests which data a reader sees, and which statements it rejects.
 
 use crate::{Client, Cluster, WHO, wait};
 
@@ -74,7 +74,7 @@ fn a_reader_is_a_hot_standby() {
     }
 }
 
-/// With more data than cache, over several protection groups, and through kept plans.
+/// Uses more data than fits in the cache, several protection groups, and cached plans.
 #[test]
 fn a_reader_shows_what_the_writer_does() {
     let cluster =
@@ -227,7 +227,7 @@ fn a_silent_reader_expires_and_comes_back() {
 
 #[test]
 fn a_reader_s_column_cache_follows_the_writer() {
-    // The pool holds a part of the table: changes of other pages count too.
+    // The buffer pool holds only part of the table, so changes to the other pages must be noticed too.
     let cluster = Cluster::start(1, &["shared_buffers=1MB", "redoubt.column_cache=64MB"]);
     let mut writer = cluster.writer().after(TABLE);
     let mut reader = cluster.reader().after("SET redoubt.executor = datafusion");

@@ -1,4 +1,4 @@
-//! The files of PostgreSQL's suite that only read give a reader's client the same output as the writer's.
+//! Tests that the read-only files of PostgreSQL's regression suite give the same output on a reader as on the writer.
 
 use crate::{Cluster, WHO};
 use redoubt_conformance::{Suite, say_skipped, scratch_dir};
@@ -8,7 +8,7 @@ const FILES: &str =
     "advisory_lock comments dbsize json_encoding jsonb_jsonpath jsonpath jsonpath_encoding misc_sanity
                      oidjoins opr_sanity portals_p2 regex select_distinct_on text tstypes unicode";
 
-/// Returns the directory with the files' output.
+/// Runs pg_regress, and returns the directory with the files' output.
 fn pg_regress(suite: &Suite, port: u16, words: &str) -> PathBuf {
     let (output, mut command) = (scratch_dir("regress"), suite.program("pg_regress"));
     command.args(["--host=127.0.0.1", "--user=postgres", "--no-locale", &format!("--port={port}")]);
@@ -20,7 +20,7 @@ fn pg_regress(suite: &Suite, port: u16, words: &str) -> PathBuf {
     ];
     command.args(folders.map(|(option, folder)| format!("--{option}={}", folder.display())));
     let ended = command.args(words.split_whitespace()).output().expect("pg_regress starts");
-    // With 1 it says that a file's output is not PostgreSQL's.
+    // Exit code 1 only means that a file's output differs from PostgreSQL's.
     assert!(matches!(ended.status.code(), Some(0 | 1)), "{ended:?}");
     output.join("results")
 }
@@ -33,7 +33,7 @@ fn files_that_only_read_give_the_same_on_a_reader() {
     };
     let cluster = Cluster::start(1, &[]);
     let on_writer = pg_regress(&suite, cluster.server.port, &format!("test_setup {FILES}"));
-    // It waits for the writer's commits.
+    // This query waits until the reader has replayed the writer's commits.
     cluster.reader().check(WHO, "instance-2|t");
     let on_reader = pg_regress(&suite, cluster.server.port + 1, &format!("--use-existing {FILES}"));
     let read = |path: &Path| std::fs::read(path).expect("an output");

@@ -1,5 +1,5 @@
-//! A cluster of the last release serves while its members are replaced. `make test-upgrade` runs these with that
-//! release and the two before it.
+//! Tests that a cluster of the last release keeps serving while its members are upgraded. `make test-upgrade` runs
+//! these tests with that release and the two before it.
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
@@ -9,18 +9,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Format 5 gives these keys another hash.
+/// A hash-partitioned table whose keys hash differently from format 5 on.
 const DOCUMENTS: &str = "CREATE TABLE d (j jsonb) PARTITION BY HASH (j);
     CREATE TABLE d0 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 0);
     CREATE TABLE d1 PARTITION OF d FOR VALUES WITH (MODULUS 2, REMAINDER 1);
     INSERT INTO d SELECT jsonb_build_array(n) FROM generate_series(1, 20) n; CREATE VIEW v AS TABLE d";
 
-/// One of them has no commit, and so a time mark.
+/// Changes to make after an upgrade. One of them has no commit record, and therefore gets a time mark.
 const CHANGES: &str =
     "CREATE SEQUENCE s; COMMIT; SELECT setval('s', 7); COMMIT; CREATE TABLE later AS SELECT 1";
 const CHANGED: &str = "SELECT last_value FROM s, later";
 
-/// How an older release refuses the volume.
+/// Whether the log shows that an older release rejected the volume as too new.
 fn says_too_new(log: &str) -> bool {
     ["which this program does not support", "the catalogs are of version"]
         .iter()
@@ -35,14 +35,14 @@ pub fn last_release() -> Option<PathBuf> {
     binary.map(PathBuf::from)
 }
 
-/// The format of the directories that a binary writes.
+/// Returns the data directory format that a binary writes.
 pub fn format_of(binary: &Path) -> String {
     let ask = |words: &[&str]| output(Command::new(binary).args(words));
     let formats = ask(&["formats", "--all"]).or_else(|_| ask(&["formats"])).expect("its formats");
     formats.split([' ', ',']).nth(1).expect("a number").into()
 }
 
-/// Then nothing keeps its members from running beside ours, or after them.
+/// Whether an old binary has the current format. If so, its members can run alongside or after those of this release.
 fn has_our_format(old: &Path) -> bool {
     format_of(old) == format_of(&redoubt_binary())
 }
@@ -98,7 +98,7 @@ fn every_layout_is_upgraded_under_load() {
         };
         assert!(start_old().contains("has format version 7"));
         if mode.is_empty() {
-            // As on a machine that has missed the upgrade.
+            // Simulate a machine that missed the upgrade.
             fs::write(dir.join("REDOUBT_VERSION"), "4\n").expect("written");
             assert!(says_too_new(&start_old()));
         }
@@ -157,7 +157,7 @@ fn an_old_reader_follows_a_new_writer_only_in_its_format() {
     cluster.writer().run(CHANGES);
     wait("it follows", || cluster.instance(3).attempt(CHANGED).as_deref() == Ok("7"));
     check_documents(cluster.instance(3));
-    // Its nodes and its router are still old.
+    // The cluster's nodes and its router still run the old release.
     cluster.writer().after("UPDATE d SET j = j").check(WHO, "instance-2|f");
     check_documents(upgrade_under_load(cluster.server.port, cluster.server.port + 1, || {
         cluster.run("ctl upgrade")
@@ -228,12 +228,12 @@ fn nodes_of_both_releases_give_each_other_pages() {
     }
     let (expected, mut restarted) = (server.psql(DIGEST), Vec::new());
     for binary in [&new, &old] {
-        // The full segments. The first of them has peers of the other release only.
+        // These nodes have the full segments. The first of them only has peers of the other release.
         for node in [1, 3, 5] {
             let name = format!("node-{node}");
             members::kill_9(&dir, &name);
             fs::remove_dir_all(dir.join(name)).expect("removed");
-            // As on a machine of its own, which the upgrade has not reached.
+            // Simulate a node on a separate machine that has not been upgraded yet.
             fs::write(dir.join("REDOUBT_VERSION"), format!("{} processes\n", format_of(&old)))
                 .expect("written");
             restarted.push(members::Member::run_binary(

@@ -1,10 +1,11 @@
-//! Logical replication and `postgres_fdw` with a real PostgreSQL at the other end.
+//! Tests logical replication and `postgres_fdw` with a real PostgreSQL server at the other end.
 
 use crate::{Client, Cluster, local, wait};
 use redoubt_conformance::{Suite, Target, readable_copy, scratch_dir, unused_port};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-/// `history` has no key, so a repeated change stays visible. `counter` is updated by all, so a wrong order does.
+/// `history` has no key, so a change that is applied twice is visible. Every transaction updates `counter`, so a wrong
+/// order is visible too.
 const SCHEMA: &str = "CREATE TYPE mood AS ENUM ('low', 'high');
     CREATE TABLE counter (id int PRIMARY KEY, n bigint, large text);
     CREATE TABLE history (n bigint, at timestamptz DEFAULT now(), m mood DEFAULT 'low', filler text);
@@ -28,7 +29,7 @@ impl Postgres {
         Postgres::of(&Suite::fetch().expect("PostgreSQL"))
     }
 
-    /// With the locale `en_US.UTF-8`, compiled from the system's sources.
+    /// Starts PostgreSQL with the locale `en_US.UTF-8`, compiled from the system's locale sources.
     pub(crate) fn with_english() -> Postgres {
         let home = scratch_dir("postgresql");
         let mut localedef = std::process::Command::new("localedef");
@@ -63,13 +64,13 @@ pub(crate) fn subscription(port: u16) -> String {
 
 pub(crate) fn wait_for(client: &mut Client, sql: &str, expected: &str) {
     wait(&format!("{sql} gives {expected}"), || {
-        // Asking without a pause would starve the workers.
+        // Polling without a pause would starve the workers.
         client.run("SELECT pg_sleep(0.02)");
         client.run(sql) == expected
     });
 }
 
-/// Runs `during` while two clients write. Its argument waits for some more of their commits.
+/// Runs `during` while two clients write. It receives a function that waits for more of their commits.
 fn under_load(port: u16, during: impl FnOnce(&dyn Fn())) {
     const WRITE: &str = "BEGIN; INSERT INTO history (filler) VALUES (repeat('x', (random() ^ 9 * 50000)::int));
         SAVEPOINT a; INSERT INTO history VALUES (-1); ROLLBACK TO a;
@@ -140,7 +141,7 @@ fn a_subscription_follows_postgresql_through_failover() {
     let (cluster, postgres) = (Cluster::start(1, SETTINGS), Postgres::start());
     let mut publisher = postgres.client().after(SCHEMA).after(PUBLISH);
     under_load(postgres.target.port, |go_on| {
-        // The stream has commits that the initial copy has too.
+        // The stream contains commits that are also in the initial copy.
         let mut subscriber = cluster
             .writer()
             .after(SCHEMA)
@@ -152,7 +153,7 @@ fn a_subscription_follows_postgresql_through_failover() {
         go_on();
         cluster.kill("writer");
         go_on();
-        // As if the publisher had lost all reports.
+        // Switch to the stale slot, as if the publisher had lost all progress reports.
         cluster
             .writer()
             .run("ALTER SUBSCRIPTION s SET (slot_name = stale, binary, disable_on_error = false)");

@@ -1,4 +1,4 @@
-//! Subscriptions between two clusters of PostgreSQL 18.
+//! Tests subscriptions between two Redoubt clusters of PostgreSQL version 18.
 
 use crate::Client;
 use crate::replication::{subscription, wait_for};
@@ -23,7 +23,7 @@ fn changes_do_not_come_back_to_their_origin() {
     for (client, other) in [&mut west, &mut east].into_iter().zip(&servers) {
         client.run(&(subscription(other.port) + " WITH (origin = none, copy_data = false, failover)"));
     }
-    // An echo would arrive before the next row.
+    // A change that was replicated back would arrive before the next row.
     for (n, rows) in [(1, "1"), (2, "1\n2"), (3, "1\n2\n3")] {
         east.run(&format!("INSERT INTO t VALUES ({n})"));
         wait_for(&mut west, "SELECT max(n) FROM t", &n.to_string());

@@ -1,4 +1,4 @@
-//! Two routers that are processes on the loopback interface, with one etcd.
+//! Tests two routers that run as processes on the loopback interface, with one etcd.
 
 use crate::maintenance::{install, runs_from, upgrade_under_load};
 use crate::network::output;
@@ -23,7 +23,7 @@ struct Machines {
 }
 
 impl Machines {
-    /// The writer starts before the nodes, and they before etcd. The second machine has the reader.
+    /// Starts the cluster: first the writer, then the nodes, and etcd last. The second machine has the reader.
     fn start(settings: &str) -> Self {
         Self::start_from(&redoubt_binary(), settings)
     }
@@ -128,7 +128,7 @@ fn wait_until_the_rows_go(writer: &mut Client) {
     wait("the rows go", || writer.run("VACUUM t") + &writer.run("SELECT pg_relation_size('t')") == "0");
 }
 
-/// Whether a connection that was accepted at a port has a keepalive timer of at most so many seconds.
+/// Whether a connection accepted on `port` has a keepalive timer of at most `seconds`.
 fn has_keepalive(port: u16, seconds: u64) -> bool {
     fs::read_to_string("/proc/thread-self/net/tcp").expect("read").lines().any(|line| {
         let fields: Vec<_> = line.split_whitespace().collect();
@@ -160,7 +160,7 @@ fn a_reader_is_given_up_while_etcd_is_down() {
 
 #[test]
 fn a_reader_that_was_given_up_unawares_does_not_keep_its_snapshots() {
-    // The archiver makes the nodes keep the records that the reader has missed.
+    // The archiver makes the nodes retain the records that the reader has missed.
     let lazy_archive =
         "-carchive_mode=on -credoubt.archive_location=../archive -credoubt.archive_interval_ms=60s";
     let mut all =
@@ -230,7 +230,7 @@ fn check_upgrade(mut all: Machines) {
         });
     }
     assert_eq!(all.run("ctl failover -D n1").as_deref(), Ok("instance-1 is the writer"));
-    // The class of an error crosses both a machine and a router.
+    // An error's class is preserved across both a machine and a router.
     for (option, code) in [("", 1), ("--detailed-exit-codes", 10)] {
         let refused =
             all.command(&format!("{option} ctl failover --to 9 -D n1")).output().expect("it starts");

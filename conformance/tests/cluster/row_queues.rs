@@ -1,4 +1,5 @@
-//! Sessions that wait for one row: their order, their ways out, and the queue before their transactions.
+//! Tests sessions that wait for the same row: their order, how they leave the queue, and the admission queue before
+//! their transactions.
 
 use crate::{Client, wait};
 use redoubt_conformance::raw_client::{RawClient, packet};
@@ -29,7 +30,7 @@ impl Rows {
         Client::connect(self.server.port).after("BEGIN").after(sql)
     }
 
-    /// A new transaction that waits for a lock in `sql`.
+    /// Starts a new transaction that blocks on a lock in `sql`.
     fn queue(&mut self, sql: &str) -> Client {
         let mut client = self.begin("");
         client.send(sql);
@@ -120,7 +121,7 @@ fn a_moved_waiter_looks_for_a_deadlock_again() {
     first.after("SET deadlock_timeout = 1").check(OTHER_UPDATE, "40P01 deadlock detected");
 }
 
-/// The queue moves by itself, so a cancel may come too late. One of many does not.
+/// The queue keeps advancing, so a cancel may come too late. The test repeats until one arrives in time.
 #[test]
 fn a_transaction_that_waits_for_admission_can_be_canceled() {
     let crowd = 16 * std::thread::available_parallelism().map_or(2, |cores| cores.get().max(2)) + 40;
@@ -128,7 +129,7 @@ fn a_transaction_that_waits_for_admission_can_be_canceled() {
     rows.observer.run("CREATE SEQUENCE begun");
     let (port, is_over) = (rows.server.port, Arc::new(AtomicBool::new(false)));
     let crowd = Vec::from_iter((0..crowd).map(|number| {
-        // Those with a timeout never queue, and keep the queue of the others slow.
+        // Sessions with a timeout bypass the admission queue, and keep it slow for the others.
         let timeout = format!("SET lock_timeout = '{}h'", u8::from(number >= 20));
         let (mut client, is_over) = (Client::connect(port).after(&timeout), is_over.clone());
         move || {

@@ -1,4 +1,4 @@
-//! Pausing, readers by load, capacity by load.
+//! Tests automatic pausing, and scaling the number of readers and the capacity with the load.
 
 use super::*;
 use redoubt_conformance::{metrics, unused_port};
@@ -20,7 +20,7 @@ fn an_idle_cluster_pauses_and_the_next_client_is_served() {
     let before = pauses();
     drop(client.after("SET synchronous_commit = off").after("INSERT INTO t VALUES (1)"));
 
-    // These come while the writer stops.
+    // These connections arrive while the writer is stopping.
     wait("it pauses", || pauses() > before);
     let port = cluster.server.port;
     std::thread::scope(|scope| {
@@ -78,7 +78,7 @@ fn the_pool_grows_with_its_load_and_shrinks_again() {
     let mut client = cluster.writer().after(
         "CREATE TABLE t WITH (fillfactor = 10) AS SELECT repeat('x', 900) FROM generate_series(1, 3000)",
     );
-    // The column cache would answer without a page.
+    // Use the row executor, because the column cache would serve the query without reading pages.
     client.run("SET redoubt.executor = row");
     wait("it is at its most", || {
         client.check("SELECT count(*) FROM t", "3000");

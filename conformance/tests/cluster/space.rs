@@ -1,4 +1,4 @@
-//! Readers beside a writer that discards pages and cuts commit status.
+//! Tests readers while the writer discards pages and truncates the commit status log.
 
 use crate::{Cluster, WHO, wait};
 
@@ -26,7 +26,7 @@ fn a_reader_that_lags_keeps_dropped_rows_and_old_outcomes() {
     wait("the reader has the discards", || reader.run(&is_discarded) == "t");
     let count = "SELECT count(*), min(n % 100) FROM t";
     reader.check(count, "99000|1");
-    // An instance that starts knows the outcomes from pages alone.
+    // A newly started instance gets the commit statuses from pages alone.
     cluster.kill("writer");
     cluster.writer().check(WHO, "instance-2|f");
     cluster.wait_until_whole();

@@ -1,4 +1,4 @@
-//! Members that crash are started again.
+//! Tests that the supervisor restarts members that crash.
 
 use crate::{Cluster, wait};
 use redoubt_conformance::{Server, members};
@@ -30,7 +30,7 @@ fn a_writer_started_by_hand_is_left_alone_while_it_lives() {
     let mut second = cluster.command(&format!("writer --owned -p {port} -cunix_socket_directories="));
     let mut second = second.stdin(Stdio::piped()).spawn().expect("the binary starts");
     wait_for_log(&cluster, "writer has ended: exit code 1");
-    // The supervisor has had its turn once it has started a node that died later.
+    // Once the supervisor has restarted a node that died later, it has also had the chance to restart the writer.
     cluster.kill("node-1");
     let starts = |member: &str| Server::log(&cluster.server.dir).matches(&format!("INFO {member}: ")).count();
     wait("the node is back", || starts("node-1") == 2);

@@ -1,4 +1,4 @@
-//! Prepared and serializable transactions where there are readers.
+//! Tests prepared and serializable transactions in a cluster with readers.
 
 use crate::{Cluster, WHO};
 
@@ -16,7 +16,7 @@ fn prepared_transactions_pass_to_the_next_writer() {
         "BEGIN ISOLATION LEVEL SERIALIZABLE; TABLE t",
         "0A000 cannot use serializable mode in a hot standby",
     );
-    // Neither of these sessions may be lost: one stays with a reader, the other is promoted with its instance.
+    // Neither of these sessions may be lost: one stays on a reader, and the other's instance is promoted.
     let consistent = |id| cluster.instance(id).after("SET redoubt.read_consistency = session");
     let [second, third] = [2, 3].map(|id| consistent(id).after("TABLE u"));
     cluster.kill("writer");

@@ -1,10 +1,10 @@
-//! A reader that starts again keeps its file cache, and a new one takes the writer's list of pages.
+//! Tests that a restarted reader keeps its file cache, and that a new reader prewarms from the writer's list of pages.
 
 use crate::{Client, Cluster, local, wait};
 use redoubt_conformance::{Server, metrics};
 use std::process::Stdio;
 
-/// A table of 1,000 pages, twice `shared_buffers`.
+/// Starts a cluster with a table of 1,000 pages, which is twice `shared_buffers`.
 fn start(prewarm: &str) -> Cluster {
     let settings = [
         "shared_buffers=4MB",
@@ -27,7 +27,7 @@ fn metric(cluster: &Cluster, id: u16, name: &str) -> f64 {
     metrics(cluster.server.port + 20 + id, [name]).map_or(0.0, |[value]| value)
 }
 
-/// Returns how many pages came from the nodes.
+/// Scans the table on an instance, and returns the number of pages read from the nodes.
 fn scan(cluster: &Cluster, id: u16, sum: &str) -> f64 {
     wait("it serves", || Client::connect_at(local(cluster.server.port + 1 + id), "postgres").is_ok());
     let mut session = cluster.instance(id).after("SET redoubt.read_consistency = session");

@@ -1,4 +1,5 @@
-//! What is answered while no storage node runs: reserved values of sequences, and commits of temporary tables.
+//! Tests what still works while no storage node runs: reserved sequence values, and commits that only change temporary
+//! tables.
 
 use crate::{Client, Cluster, Paused};
 
@@ -65,7 +66,7 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
             .check(&format!("{BEGIN}; SET TRANSACTION SNAPSHOT '{name}'; SELECT count(*) FROM t; END"), rows);
         exporter.run("END");
     };
-    // The first turn brings the pages into memory.
+    // The first run loads the pages into memory.
     check("1");
     let _paused = pause_nodes(&cluster);
     check("3");
@@ -73,7 +74,7 @@ fn an_imported_snapshot_has_the_importer_s_temporary_rows() {
 
 #[test]
 fn only_commits_of_temporary_tables_do_not_wait() {
-    // A reader that lags would keep the vacuum from removing rows.
+    // Use no reader, because a lagging one would prevent the vacuum from removing rows.
     let cluster = Cluster::start(0, &["autovacuum=off"]);
     let mut client = cluster
         .writer()
@@ -96,14 +97,14 @@ fn only_commits_of_temporary_tables_do_not_wait() {
             }
         }
     };
-    // The first turn brings the pages into memory.
+    // The first run loads the pages into memory.
     work();
     let paused = pause_nodes(&cluster);
     work();
     drop(paused);
     client.run("VACUUM t");
     client.check("SELECT pg_relation_size('t')", "0");
-    // Others see only what is durable.
+    // Other sessions see only durable changes.
     let mut other = cluster.writer();
     for rows in 1..=20 {
         client.run("WITH too AS (INSERT INTO kept VALUES (1)) INSERT INTO t DEFAULT VALUES");

@@ -1,5 +1,5 @@
-//! Every kind of accident under load, once; with `FAULT_MINUTES` (`make faults`) at random for so long. Nothing acknowledged
-//! may be missing, and the cluster must become whole again by itself.
+//! Injects every kind of fault once under load, or at random for `FAULT_MINUTES` (`make faults`). No acknowledged write
+//! may be lost, and the cluster must recover fully on its own.
 
 use crate::{Disk, NOISE, PATIENCE, wait_until};
 use redoubt_conformance::members::{Member, is_complete, kill_9, segment_numbers, signal, status};
@@ -37,7 +37,7 @@ const ACCIDENTS: [(&str, Accident); 11] = [
 struct Cluster {
     disk: Disk,
     server: Server,
-    /// Those that were started again.
+    /// The members that the test has restarted.
     members: BTreeMap<String, Member>,
     random: u64,
     is_across_zones: bool,
@@ -68,7 +68,7 @@ impl Cluster {
         );
     }
 
-    /// Commits go on, small and large, and pages are read.
+    /// Checks that small and large commits still succeed, and that pages can be read.
     fn work(&self, clients: &NotingClients) {
         self.server
             .psql("TRUNCATE ballast; INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 6)");
@@ -88,7 +88,7 @@ impl Cluster {
         nodes.iter().for_each(|id| signal(&self.disk.0, &node(*id), "-CONT"));
     }
 
-    /// Drops the packets to (`dport`) or from (`sport`) each of these nodes for a while.
+    /// Drops the packets to (`dport`) or from (`sport`) each of these nodes while `meanwhile` runs.
     fn while_cut_off(&self, ends: &[(u64, &str)], meanwhile: impl FnOnce()) {
         let status = status(&self.disk.0);
         let rules = |verb| {
@@ -104,12 +104,12 @@ impl Cluster {
         rules("del");
     }
 
-    /// One hears nothing, the other is not heard.
+    /// Drops the incoming packets of one node and the outgoing packets of another.
     fn cut_off_nodes(&mut self, clients: &NotingClients, [deaf, mute]: [u64; 2]) {
         self.while_cut_off(&[(deaf, "dport"), (mute, "sport")], || self.work(clients));
     }
 
-    /// Sometimes longer than connections last without a packet.
+    /// Returns a random outage duration, which sometimes exceeds the connections' idle timeout.
     fn outage(&mut self) -> Duration {
         Duration::from_millis(self.below(6000))
     }
@@ -121,7 +121,7 @@ impl Cluster {
         self.work(clients);
     }
 
-    /// Half of the nodes do not hear it, and it does not hear the others.
+    /// Drops the writer's packets to half of the nodes, and the packets from the other half.
     fn cut_off_writer(&mut self, clients: &NotingClients, _: [u64; 2]) {
         let (ends, outage) = ((1..=6).zip(["dport", "sport"].repeat(3)).collect::<Vec<_>>(), self.outage());
         self.while_cut_off(&ends, || std::thread::park_timeout(outage));
@@ -129,7 +129,8 @@ impl Cluster {
     }
 
     fn fill_disk(&mut self, _: &NotingClients, _: [u64; 2]) {
-        // The volume never shrinks, so this meets the end sooner or later; later rounds reuse what the first has taken.
+        // The volume never shrinks, so this insert eventually fills the disk. Later rounds reuse the space that the
+        // first one allocated.
         let _filling = self.disk.fill(0);
         if let Err(error) =
             self.server.try_psql("INSERT INTO ballast SELECT bytes FROM noise, generate_series(1, 150)")
@@ -143,13 +144,14 @@ impl Cluster {
         self.restart("writer");
     }
 
-    /// In its log and page images. Damage to the index might be found much later, as a third loss.
+    /// Corrupts bytes in a node's log and page images. The index is spared, because damage to it might be found much
+    /// later and count as a third lost copy.
     fn flip_bytes(&mut self, clients: &NotingClients, _: [u64; 2]) {
         signal(&self.disk.0, "node-1", "-STOP");
         let folders = ["pages", "log"].map(|folder| self.disk.0.join("node-1/data").join(folder));
         for entry in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
             let file = File::options().read(true).write(true).open(entry.path()).expect("a file");
-            // The index has extents of its own.
+            // The index is stored in separate extents.
             let mut extent = vec![0; 256 << 10];
             let extents = file.metadata().expect("a length").len() / extent.len() as u64;
             for _ in 0..extents.min(20) {
@@ -247,8 +249,8 @@ fn run_accidents(disk: Disk, is_across_zones: bool) {
         let (name, accident) = ACCIDENTS[if round < kinds { round } else { cluster.below(kinds) } as usize];
         let first = cluster.below(6);
         let nodes = match [first + 1, (first + 1 + cluster.below(5)) % 6 + 1] {
-            // Groups are full on the odd nodes or on the even ones. That would leave some one full segment, on
-            // the node whose bytes are flipped.
+            // A group's full segments are on the odd nodes or on the even ones. Losing nodes 3 and 5 would leave some
+            // groups with only one full segment, on the node whose bytes are corrupted.
             [3, 5] | [5, 3] => [first + 1, 1],
             nodes => nodes,
         };

@@ -1,4 +1,4 @@
-//! A full disk: writes fail or can be cancelled, reads go on, and freeing space is all that it takes.
+//! Tests a full disk: writes fail or can be cancelled, reads continue, and freeing space is enough to recover.
 
 use crate::{Disk, NOISE, wait_until};
 use redoubt_conformance::{OpenSession, Server, members, metrics, unused_port};
@@ -96,11 +96,11 @@ fn a_commit_in_doubt_is_not_answered_and_the_server_starts_on_a_full_disk() {
     let Some(disk) = Disk::of_size("1G") else { return };
     let server = start(&disk, 1, &[]);
     server.psql(NOISE);
-    // So the next start has reserved values to skip.
+    // Use a sequence, so that the next start has reserved values to skip.
     server.psql("CREATE SEQUENCE s");
     server.psql("DO $$ BEGIN FOR i IN 1..5 LOOP PERFORM nextval('s'); COMMIT; END LOOP; END $$");
     let (filling, mut acknowledged) = (disk.fill(0), 0);
-    // Too little to leave before its commit does.
+    // This writes too little log for any of it to be sent before the commit.
     let insert = "INSERT INTO ballast SELECT bytes FROM noise LIMIT 50";
     let error = loop {
         match server.try_psql(insert) {
@@ -126,7 +126,7 @@ fn freeing_ends_it(disk: &Disk, mode: &[&str], freeing: &str) {
     let _filling = disk.fill(500 << 20);
     while server.try_psql(insert).is_ok() {}
     assert!(Server::log(&disk.0).contains("the disk is full; writes wait"));
-    // Less than a chunk of log.
+    // Leave less free space than one log chunk.
     let _reserve = disk.fill(12 << 20);
     server.psql(freeing);
     let refill = "SELECT pg_sleep(0.2); CREATE TABLE IF NOT EXISTS again AS SELECT bytes FROM noise, generate_series(1, 20)";

@@ -1,4 +1,4 @@
-//! Full disks, and all other accidents one after another, with real processes on a small file system.
+//! Fault injection tests with real processes on a small file system: full disks, and all other faults in sequence.
 
 mod accidents;
 mod full_disk;
@@ -14,17 +14,18 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 const INSIDE: &str = "REDOUBT_TEST_DISK";
-/// What is to be mounted on `$0`, of `$1` bytes, and a network whose rules come before its local routes.
+/// A script that mounts a file system of `$1` bytes on `$0`, and sets up a network whose rules precede its local
+/// routes.
 const PREPARE: &str = r#"truncate -s "$1" "$0.image" && mkfs.ext4 -qF -m0 "$0.image" && mkdir -p "$0" && mount -o loop "$0.image" "$0" &&
     rm "$0.image" && rmdir "$0/lost+found" && ip link set lo up && ip rule add pref 100 lookup local && ip rule del pref 0 &&
     shift && exec "$@""#;
 
-/// A file system of a test's own, which is its data directory.
+/// A private file system for one test, which is also its data directory.
 struct Disk(PathBuf);
 
 impl Disk {
-    /// Runs the calling test again in namespaces of its own, which take its mount, network and processes with them. Returns
-    /// the disk there, and nothing here.
+    /// Runs the calling test again in private namespaces, whose mount, network and processes are cleaned up with them.
+    /// Returns the disk in the inner run, and `None` in the outer one.
     fn of_size(size: &str) -> Option<Disk> {
         if let Some(path) = std::env::var_os(INSIDE) {
             return Some(Disk(path.into()));
@@ -37,7 +38,7 @@ impl Disk {
                 .args(["-mnpf", "--mount-proc", "--kill-child", "sh", "-c", PREPARE])
                 .arg(&path)
                 .arg(size)
-                // Scratch directories are named by the process id, which is always 1 in there.
+                // Scratch directories are named after the process ID, which is always 1 inside the namespace.
                 .env("TMPDIR", path.parent().expect("a scratch directory"))
                 .env(INSIDE, &path);
             command
@@ -54,7 +55,7 @@ impl Disk {
         None
     }
 
-    /// Takes all free space but for about so many bytes, until the result is dropped.
+    /// Fills the disk except for about `but_bytes`, until the returned file is dropped.
     fn fill(&self, but_bytes: u64) -> File {
         let path = self.0.join("filling");
         let file =
@@ -71,7 +72,7 @@ impl Disk {
     }
 }
 
-/// How long anything may take that must happen.
+/// The timeout for anything that must eventually happen.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
@@ -81,6 +82,6 @@ fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// A megabyte that cannot be packed, to be copied.
+/// Creates a megabyte of incompressible data that tests can copy.
 const NOISE: &str = "CREATE TABLE noise AS SELECT string_agg(sha512(n::text::bytea), '') bytes FROM generate_series(1, 16000) n
     GROUP BY n / 16; CREATE TABLE ballast (LIKE noise)";

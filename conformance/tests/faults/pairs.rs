@@ -1,8 +1,10 @@
-//! Accidents in pairs on three machines, while something else is under way. The operator has only the manual's commands.
-//! After each pair, six copies must return, and the cluster and a restore must have every acknowledged row. In the end a drill
-//! must pass; then all machines are lost, and new ones are filled from the archive.
+//! Injects pairs of faults on three machines while another activity is in progress. The simulated operator uses only
+//! the commands in the manual. After each pair, all six copies must be rebuilt, and both the cluster and a restore must
+//! have every acknowledged row. At the end a restore test must pass; then all machines are destroyed, and new ones are
+//! restored from the archive.
 //!
-//! One round runs; with `FAULT_MINUTES` (`make faults`), rounds go on for so long. Each has a seed, from `FAULT_SEED` up.
+//! By default one round runs. With `FAULT_MINUTES` (`make faults`), rounds continue for that long. Each round has a
+//! seed, counting up from `FAULT_SEED`.
 
 mod archive;
 mod manual;
@@ -23,14 +25,14 @@ use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Accident {
-    /// A node comes back without its data.
+    /// A node restarts without its data.
     DiskEmptied,
     NodeLost,
     MachineLost,
     PowerCut,
     PowerCutEverywhere,
     Partition,
-    /// Two of its three members.
+    /// Two of etcd's three members are down.
     EtcdDown,
     EtcdMemberHangs,
     EtcdFromBackup,
@@ -40,13 +42,13 @@ enum Accident {
     StoreHangs,
     StoreLosesAnswers,
     StoreThrottles,
-    /// One of the log, which a restore of the present needs.
+    /// An archived log object is damaged, which a restore to the latest state needs.
     ObjectDamaged,
-    /// An instance's, by a day to a month in either direction, and back.
+    /// An instance's clock jumps by between a day and a month in either direction, and later jumps back.
     ClockJumps,
 }
 
-/// No two different ones destroy more than a zone and one more node.
+/// All faults. No pair of different ones destroys more than one zone and one more node.
 const ACCIDENTS: [Accident; 17] = {
     use Accident::*;
     [
@@ -79,7 +81,7 @@ enum Activity {
     Upgrade,
 }
 
-/// What a seed stands for. The machines are counted from the writer's.
+/// The activity and faults that a seed selects. Machines are numbered relative to the writer's.
 #[derive(Debug)]
 struct Round {
     activity: Activity,
@@ -95,7 +97,8 @@ impl Round {
         Self { accidents, activity: *dice.pick(&activities) }
     }
 
-    /// The writer's machine is lost, and a disk on another: what six copies are for.
+    /// Whether the writer's machine and a disk on another machine are lost, which is the case that six copies are
+    /// designed for.
     fn is_default(&self) -> bool {
         self.activity == Activity::Failover
             && self.accidents == [(Accident::MachineLost, 0), (Accident::NodeLost, 1)]
@@ -110,12 +113,12 @@ struct Campaign {
     site: Site,
     archive: Archive,
     rows: Arc<Rows>,
-    /// What the archive is known to have.
+    /// The acknowledged rows that are known to be in the archive.
     archived: Acknowledged,
     lost_nodes: Vec<u64>,
 }
 
-/// Repeats an attempt until it succeeds.
+/// Retries an operation until it succeeds.
 #[track_caller]
 fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let begun = Instant::now();
@@ -146,14 +149,14 @@ impl Campaign {
         }
         let (before, snapshot) = (self.rows.acknowledged(), format!("round-{seed}"));
         let activity = self.begin(round.activity, self.site.draw_member(&mut dice), &snapshot);
-        // These times are a part of the accidents: nothing that is checked depends on them.
+        // These delays only vary the timing of the faults. No check depends on them.
         for (accident, from_writer) in round.accidents {
             thread::park_timeout(Duration::from_millis(1 << dice.roll(11)));
             self.strike(accident, MACHINES[(writer + from_writer) % 3], &mut dice);
         }
         thread::park_timeout(Duration::from_millis(100 << dice.roll(8)));
         self.mend(&round);
-        // An accident may interrupt it. What it claims to have done must hold.
+        // A fault may interrupt the activity. If it reports success, its result must be valid.
         let outcome = activity.join().expect("no panic");
         if round.activity == Activity::Restore && outcome.is_ok() {
             self.site.check_restored("meanwhile", self.archived);
@@ -215,7 +218,8 @@ impl Campaign {
         self.archive.undo_damage();
     }
 
-    /// One that a failover has broken off is repeated. Only planted damage may be found, and the cluster must get over that.
+    /// Runs a restore test, and repeats it if a failover interrupts it. It may find only injected damage, and the
+    /// cluster must recover from that.
     fn drill(&self, has_damage: bool) {
         let words = manual::command("ctl backup drill", &[("-D", &instance(2))]);
         wait_for(&words, || {
@@ -257,7 +261,7 @@ impl Campaign {
                 self.site.redoubt(CLIENTS, &self.restore_to("meanwhile"))
             }
             Activity::Growth => {
-                // A row to a page, and so one protection group.
+                // Insert one row per page, which adds one protection group.
                 let grow = "INSERT INTO sparse SELECT substr(bytes, 1, 900) FROM (TABLE noise LIMIT 512) n, generate_series(1, 4)";
                 return thread::spawn(move || rows::ask(address(machine, 5432), grow));
             }
@@ -269,7 +273,7 @@ impl Campaign {
         let site = &mut self.site;
         match accident {
             Accident::DiskEmptied | Accident::NodeLost => {
-                // One of that machine's, unless the machine has just been lost.
+                // Pick a node on that machine, unless the machine has just been lost.
                 let drawn = site.nodes.iter().min_by_key(|(_, at)| (**at != machine, dice.roll(100)));
                 let id = *drawn.expect("a node").0;
                 let name = site.node(id);
@@ -300,7 +304,7 @@ impl Campaign {
         }
     }
 
-    /// Brings back what can come back, and then does what the manual says.
+    /// Restores everything that can be restored, and then follows the manual's repair procedure.
     fn mend(&mut self, round: &Round) {
         MACHINES.into_iter().for_each(|machine| network::set_cut_off(machine, false));
         self.archive.mend();
@@ -338,7 +342,7 @@ impl Campaign {
         self.check_integrity(*at, &self.site.node(*id));
     }
 
-    /// A check that a failover has broken off is repeated. Damage fails at once.
+    /// Runs `ctl check`, and repeats it if a failover interrupts it. Corruption fails the test immediately.
     fn check_integrity(&self, machine: usize, directory: &str) {
         wait_for("ctl check", || {
             let words = format!("ctl check -D {directory}");
@@ -377,14 +381,14 @@ impl Campaign {
 
 #[test]
 fn three_machines_survive_accidents_in_pairs() {
-    // Fetched while the process still has the real network.
+    // Download the tools while the process still has the real network.
     etcd();
     ShiftedClock::right();
     let _reported_later = Command::new(project_path("tools/fetch-seaweedfs")).output();
     let Some(disk) = Disk::of_size("4G") else { return };
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let end = Instant::now() + Duration::from_mins(number("FAULT_MINUTES").unwrap_or(0));
-    // The names of the namespaces end with the test's own mounts.
+    // Mount a private tmpfs, so that the namespaces' names disappear with the test's mounts.
     std::fs::create_dir_all("/run/netns").expect("a folder");
     output(Command::new("mount").args(["-t", "tmpfs", "none", "/run/netns"])).expect("mounted");
     network::make().expect("a network");

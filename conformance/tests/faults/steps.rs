@@ -1,5 +1,6 @@
-//! Work of many steps can be finished or undone from each: it is killed there, and it finds the disk full there. Without room
-//! it does not begin. The server names its steps (`src/progress.rs`). `CASE=backtrack` runs only the cases whose names contain that.
+//! Tests that every multi-step operation can be finished or undone after a kill or a full disk at each of its steps,
+//! and that it does not begin without enough free space. The server reports its steps (`src/progress.rs`).
+//! `CASE=backtrack`, for example, runs only the cases whose names contain that word.
 
 mod stage;
 
@@ -11,29 +12,29 @@ use stage::{Setup, Stage};
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Accident {
     Kill,
-    /// Room is made when the work has ended, or says that it waits.
+    /// The disk is full. Space is freed once the operation has ended or reports that it is waiting.
     FullDisk,
-    /// Work that waits is killed before room is made.
+    /// The disk is full, and a waiting operation is killed before space is freed.
     FullDiskThenKill,
 }
 
 struct Work {
     name: &'static str,
-    /// See [`Stage::command`].
+    /// The command line, with the placeholders of [`Fixture::command`].
     command: &'static str,
-    /// In their order, in one or two lists.
+    /// The names of the operation's steps, in order, split over one or two lists.
     steps: [&'static str; 2],
     accidents: [Accident; 2],
-    /// Room beyond the disk's reserve with which it is refused.
+    /// An amount of free space beyond the disk's reserve with which the operation must be rejected.
     too_little_mb: i64,
-    /// Whether a kill is for the server, and not only for the command.
+    /// Whether a kill also applies to the server, and not only to the command.
     is_in_server: bool,
     prepare: fn(&mut Stage),
-    /// Does what an operator would do afterwards, and checks the result.
+    /// Does what an operator would do after the fault, and checks the result.
     conclude: fn(&mut Stage, &Work),
 }
 
-/// Those of all commands that make a directory beside its place.
+/// The final steps of all commands that build a directory in a temporary location and then move it into place.
 const MOVING_UP: &str = "directory-filled directory-finished directory-partly-moved directory-moved";
 
 const RESTORE: Work = Work {
@@ -93,7 +94,7 @@ const WORKS: [Work; 9] = [
         name: "upgrade",
         command: "upgrade-postgres --to 18 -D TARGET",
         steps: ["cluster-stopped volume-opened", "upgrade-prepared upgrade-committed"],
-        // It needs less than the nodes may give back meanwhile.
+        // The operation needs less space than the nodes may free in the meantime.
         too_little_mb: -64,
         conclude: finish_upgrade,
         ..BACKTRACK
@@ -112,7 +113,7 @@ const WORKS: [Work; 9] = [
     },
 ];
 
-/// What the source has, and what it had at its restore point.
+/// A query, and (below) its results for the source now and at its restore point.
 const ROWS: &str = "SELECT count(*), sum(n), sum(length(bytes)) FROM t";
 const PRESENT: &str = "2500|6250000|4480000";
 const PAST: &str = "5000|12502500|8960000";
@@ -170,7 +171,8 @@ impl Work {
         self.steps.iter().flat_map(|steps| steps.split_whitespace()).collect()
     }
 
-    /// It is refused without room, with no session ended, and then passes the steps that are listed.
+    /// Checks that the operation is rejected without enough space and ends no session, and that with enough space it
+    /// passes the listed steps.
     fn begins_only_with_room(&self, setup: &Setup) {
         let mut stage = setup.stage(self.prepare);
         let mut session = stage.server_if_alive().map(OpenSession::start);
@@ -197,7 +199,7 @@ impl Work {
             }
             let _has_ended = running.kill();
         }
-        // A server that the command has stopped meets the full disk too.
+        // If the command has stopped the server, its restart also happens on the full disk.
         if running.try_wait().expect("a child").is_some() || accident != FullDisk {
             stage.server_if_alive();
         }
@@ -208,7 +210,7 @@ impl Work {
     }
 }
 
-/// Runs the cases that are wanted, by their names.
+/// Runs the cases whose names `is_selected` accepts.
 fn run(layout: &'static str, is_wanted: impl Fn(&str) -> bool) {
     let Some(disk) = Disk::of_size("2G") else { return };
     let (setup, chosen) = (Setup::new(disk, layout), std::env::var("CASE").unwrap_or_default());
@@ -248,7 +250,7 @@ fn the_estimate_can_be_overruled() {
     assert_eq!(Server::start_by(command, &disk.0, port).psql("CREATE TABLE t AS SELECT 1; TABLE t"), "1");
 }
 
-/// A test for each work and layout: several together would take too long for one.
+/// Defines one test for each operation and layout, because several together would take too long for a single test.
 macro_rules! tests_of {
     ($($work:ident),*) => {
         const _: () = assert!([$(stringify!($work)),*].len() == WORKS.len());

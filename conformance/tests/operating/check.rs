@@ -1,4 +1,5 @@
-//! `redoubt ctl check` finds each kind of damage, its statements mend it, and a sound database under load passes.
+//! Tests that `redoubt ctl check` finds each kind of corruption, that its suggested statements repair it, and that a
+//! healthy database under load passes.
 
 use super::{assert_has, ctl, start, wait, wait_for};
 use redoubt_conformance::{OpenSession, Server, redoubt_binary, scratch_dir, unused_port};
@@ -6,7 +7,7 @@ use serde_json::Value;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The name of each index, and how it is made over `t`.
+/// The name and definition of each index on `t`.
 const INDEXES: [(&str, &str); 10] = [
     ("btree", "btree (f(n)) INCLUDE (id)"),
     ("long", "btree ((repeat('k', CASE WHEN id < 9 THEN 3000 ELSE 1 END) || f(n)))"),
@@ -27,7 +28,7 @@ fn start_as(version: &str) -> Server {
     Server::start_with(&scratch_dir("check").join("data"), unused_port(), &["--postgres-version", version])
 }
 
-/// `f` is said to be immutable, so replacing it damages what is built on it.
+/// Defines `f`, which is declared immutable, so that replacing it corrupts the objects that are built on it.
 fn define_f(server: &Server, result: &str) {
     server.psql(&format!(
         "CREATE OR REPLACE FUNCTION f(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN {result}; END$$"
@@ -59,7 +60,7 @@ fn report(server: &Server, arguments: &[&str], exit_code: i32) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-/// `name: problem` of each finding, without the examples.
+/// Returns `name: problem` for each finding, without the examples.
 fn summary(findings: &Value) -> Vec<String> {
     let line = |finding: &Value| {
         let problems = finding["problem"].as_str().expect("a text").split("; ");
@@ -69,7 +70,8 @@ fn summary(findings: &Value) -> Vec<String> {
     findings.as_array().expect("a list").iter().map(line).collect()
 }
 
-/// Finds exactly this damage in `t`, runs the statements for it, and then finds none.
+/// Checks that exactly the expected corruption is found in `t`, runs the suggested repairs, and checks that none
+/// remains.
 #[track_caller]
 fn find_and_mend(server: &Server, expected: &[impl AsRef<str>]) {
     let found = report(server, &["-t", "t"], 16);
@@ -90,7 +92,8 @@ fn every_index_method_is_compared_in_both_directions() {
     );
     assert_eq!(report(&server, &["-t", "t"], 0)["checked"]["indexes"], 11);
     let (missing, wrong) = ("rows missing from the index: 1", "rows indexed under a wrong key: 1");
-    // A row leaves the predicate, enters it, and gets another key. A summary may stand for more than there is.
+    // A row leaves the index predicate, enters it, and gets another key. A BRIN summary may cover more values than
+    // exist.
     for (key, problem, of_brin) in [
         (0, wrong, None),
         (5000, missing, Some(missing)),
@@ -161,7 +164,7 @@ fn a_repair_removes_only_rows_that_were_found() {
         assert_eq!(left(), "{1,3,4,5}", "{definition}");
     }
 
-    // A function changes again, and the rows get other places.
+    // The function changes again, and the rows get new TIDs.
     let positive = "ALTER TABLE t ADD CHECK (f(n) > 0)";
     for (meanwhile, expected) in [("", "{1,3,4,5}"), ("DELETE FROM t WHERE n = 1", "{2,3,4,5}")] {
         fill(positive, "0");
@@ -206,7 +209,7 @@ fn indexes_that_queries_pass_over_are_listed() {
 fn stale_values_and_nulls_are_found() {
     let server = start_as("18");
     define_f(&server, "1");
-    // 2.0 and 2.00 have one key, so an entry holds the value as well.
+    // 2.0 and 2.00 have the same key, so an index entry also stores the value.
     server.psql(
         r#"CREATE TABLE t AS SELECT n, nullif(n, 3) AS "A b" FROM generate_series(1, 5) n;
         CREATE INDEX i ON t (round(n, f(n))); ALTER TABLE t ADD CONSTRAINT given NOT NULL "A b" NOT VALID"#,
@@ -231,7 +234,7 @@ fn violated_constraints_are_found_and_mended() {
             ALTER TABLE rest ADD CONSTRAINT apart EXCLUDE USING gist (int4range(f(n), f(n) + 2) WITH &&) WHERE (n >= 200);
             INSERT INTO t SELECT n, n FROM unnest('{1,2,4,101,102,103,104,200,210,220}'::int[]) n"#,
         );
-        // The index has neither of the rows that exclude each other.
+        // Neither of the two conflicting rows is in the index.
         define_f(
             &server,
             "CASE n WHEN 1 THEN -1 WHEN 2 THEN 150 WHEN 102 THEN 101 WHEN 103 THEN NULL WHEN 104 THEN NULL

@@ -1,4 +1,4 @@
-//! The console's guards and answers. Its pages are tested by `make test-console`.
+//! Tests the console's access checks and API responses. `make test-console` tests its pages.
 
 mod history;
 mod incidents;

@@ -1,4 +1,4 @@
-//! The Data API's signatures, transactions and limits. Types are tested with the SDKs, by `make clients`.
+//! Tests the Data API's signatures, transactions and limits. `make clients` tests its types with the SDKs.
 
 use super::*;
 use redoubt_conformance::members;
@@ -6,7 +6,7 @@ use serde_json::json;
 
 pub(crate) struct Caller {
     pub url: String,
-    /// `ID:SECRET`.
+    /// The access key, as `ID:SECRET`.
     key: String,
 }
 
@@ -33,7 +33,7 @@ impl Caller {
         self.call("Execute", &json!({ "sql": sql }))
     }
 
-    /// A transaction that has run a statement, as the body of further calls.
+    /// Begins a transaction and runs a statement in it. Returns the request body for further calls.
     fn begin(&self, sql: &str) -> Value {
         let mut body = self.call("BeginTransaction", &json!({})).unwrap();
         body["sql"] = sql.into();

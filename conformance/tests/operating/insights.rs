@@ -1,4 +1,4 @@
-//! Wait events, their history, and the counters that `scripts/statistics_views.sql` cannot reach.
+//! Tests wait events, their history, and the counters that `scripts/statistics_views.sql` cannot exercise.
 
 use super::*;
 use redoubt_conformance::{OpenSession, members};
@@ -33,7 +33,7 @@ fn waits_are_sampled_and_shown_to_their_own_role() {
     wait_for(&server, "pg_stat_database WHERE sessions_killed = 2 AND sessions > 5");
 }
 
-/// Autovacuum stands for the worker that prints the history's plans, which is too brief to meet.
+/// Autovacuum stands in for the worker that prints the history's plans, which runs too briefly to catch.
 #[test]
 fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     let server = start(&["autovacuum_naptime=1"]);
@@ -49,7 +49,7 @@ fn a_worker_does_not_keep_an_owner_from_dropping_a_database() {
     assert_eq!(OpenSession::start(&server).run("SET ROLE ann; DROP DATABASE hers (FORCE);"), "00000");
 }
 
-/// Each message waits for a lock until it is sampled.
+/// Each message is blocked on a lock until it has been sampled.
 #[test]
 fn the_history_holds_no_constants() {
     let server = start(&["autovacuum=off"]);
@@ -141,7 +141,8 @@ fn each_block_is_read_once_and_then_hit_in_both_executors() {
     );
 }
 
-/// Each command is held up, at a row of the table or by an open transaction, and looked at there.
+/// Each command is blocked, at a row of the table or by an open transaction, and its progress is inspected at that
+/// point.
 #[test]
 fn long_commands_show_their_progress() {
     let server = start(&["autovacuum=off"]);

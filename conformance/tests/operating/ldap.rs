@@ -1,4 +1,4 @@
-//! The method `ldap`, against Debian's slapd on loopback.
+//! Tests the authentication method `ldap` against Debian's slapd on the loopback interface.
 
 use super::logins::{authority, issue, named};
 use super::*;
@@ -13,7 +13,7 @@ const FAILED: &str = "LDAP authentication failed for user";
 const SIMPLE: &str = r#"ldapprefix="uid=" ldapsuffix=",ou=staff,o=shop""#;
 const SEARCH: &str = r#"ldapbasedn="o=shop" ldapbinddn="cn=reader,o=shop" ldapbindpasswd=reads"#;
 const ANN: &str = "ldap:uid=ann,ou=staff,o=shop";
-/// The name of an entry below `o=shop`, and its `uid`.
+/// The name of each entry below `o=shop`, and its `uid`.
 const PEOPLE: [[&str; 2]; 5] = [
     ["uid=ann,ou=staff", "ann"],
     [r"uid=Doe\, J (hr),ou=staff", "Doe, J (hr)"],
@@ -47,7 +47,7 @@ impl Servers {
                CREATE USER "an*"; CREATE USER "twin,ou=guests"; CREATE USER "uid=ann,ou=staff,o=shop""#,
         );
         issue(&redoubt, "slapd", named("directory"), &ours);
-        // Like Active Directory, it takes a name without a password for an anonymous bind.
+        // Like Active Directory, this server treats a name without a password as an anonymous bind.
         let configuration = format!(
             "include {}/etc/ldap/schema/core.schema\nallow bind_anon_dn\nTLSCertificateFile slapd.crt\nTLSCertificateKeyFile slapd.key\n\
              database ldif\ndirectory entries\nsuffix o=shop\nrootdn cn=reader,o=shop\nrootpw reads\naccess to * by * auth\n",
@@ -145,7 +145,7 @@ fn a_directory_checks_passwords() {
     assert!(log.contains("the user is not unique") && !log.contains("sesame"), "{log}");
     assert_has(&log, "ann+db@shop");
 
-    // The second password of everybody is in Latin-1.
+    // Every user's second password is in Latin-1.
     servers.set_options(SIMPLE);
     for (password, answer) in [(&b"s\xe9same\0"[..], b'Z'), (b"s\xe8same\0", b'E'), (b"sesame\0\0", b'E')] {
         let mut client = RawClient::connect(servers.redoubt.port);
@@ -155,7 +155,7 @@ fn a_directory_checks_passwords() {
         assert_eq!(client.until_ready().last().map(|message| message.kind), Some(answer), "{password:?}");
     }
 
-    // psql would not send an empty password.
+    // Use the console, because psql does not send an empty password.
     let log_in = |password| {
         servers.ask_console(
             "none",
@@ -202,7 +202,7 @@ fn certificates_are_verified_and_broken_servers_passed_over() {
 
     let broken = TcpListener::bind("127.0.0.1:0").unwrap();
     let both = format!("ldapserver=\"{} 127.0.0.1\"", broken.local_addr().unwrap());
-    // Nothing, another protocol, an empty message, and an answer without a result.
+    // The broken server sends nothing, another protocol, an empty message, and a response without a result.
     for answer in [&b""[..], b"HTTP/1.1 400\r\n", b"\x30\0", b"\x30\x05\x02\x01\x01\x61\0"] {
         std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -212,7 +212,7 @@ fn certificates_are_verified_and_broken_servers_passed_over() {
             assert_eq!(with(&both), ANN);
         });
     }
-    // Now it hangs.
+    // Now the broken server hangs.
     servers.redoubt.psql("ALTER SYSTEM SET authentication_timeout = 15");
     assert_eq!(with(&both), ANN);
 }
@@ -228,7 +228,8 @@ fn a_slow_directory_gets_more_than_half_of_the_timeout() {
     client.send_bytes(&startup(b"user\0ann\0database\0postgres\0\0"));
     client.receive();
     client.send(b'p', b"sesame\0");
-    // The delay is what is tested: a user takes this long to confirm the login. The server must not hang up meanwhile.
+    // This delay is what the test is about: a user takes this long to confirm the login, and the server must not
+    // disconnect meanwhile.
     let (mut socket, _) = directory.accept().unwrap();
     socket.set_read_timeout(Some(std::time::Duration::from_secs(11))).unwrap();
     assert!(socket.read_to_end(&mut Vec::new()).is_err());

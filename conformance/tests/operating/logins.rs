@@ -1,4 +1,4 @@
-//! Client certificates and tokens, through psql.
+//! Tests logins with client certificates and tokens, through psql.
 
 use super::*;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair};
@@ -99,7 +99,7 @@ fn certificates_stand_for_roles() {
         set_rules(&server, &format!("hostssl all all all {rule}"));
         let answer =
             log_in(&server, &format!("sslmode=require user={user} sslcert={file}.crt sslkey={file}.key"));
-        // The alert of a failed handshake may be overtaken by the end of the connection.
+        // The connection may close before the alert of a failed handshake arrives.
         assert_has(&answer.replace("server closed the connection", "SSL"), expect);
     }
     assert_eq!(

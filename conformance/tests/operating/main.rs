@@ -1,5 +1,5 @@
-//! What operators and callers without a driver use: insights, the console, the Data API, logins without passwords.
-//! HTTP goes through curl, whose signatures owe nothing to ours.
+//! Tests the features for operators and for callers without a driver: insights, the console, the Data API, and logins
+//! without passwords. HTTP requests go through curl, whose request signing is independent of Redoubt's.
 
 mod check;
 mod console;
@@ -38,7 +38,7 @@ fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in {text:?}");
 }
 
-/// Both of its outputs.
+/// Runs a command, and returns its standard output and standard error together.
 fn said(command: &mut Command) -> String {
     let output = command.output().expect("the program is installed");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned()
@@ -48,7 +48,7 @@ fn ctl(server: &Server, words: &str) -> String {
     said(Command::new(redoubt_binary()).arg("ctl").args(words.split(' ')).arg("-D").arg(&server.dir))
 }
 
-/// The superuser stays trusted.
+/// Replaces the rules in `pg_hba.conf` and reloads them. The superuser stays trusted.
 fn set_rules(server: &Server, rules: &str) {
     std::fs::write(server.dir.join("pg_hba.conf"), format!("host all postgres all trust\n{rules}"))
         .expect("written");
@@ -65,7 +65,8 @@ fn in_background(server: &Server, sql: &str) -> Child {
         .expect("psql starts")
 }
 
-/// The JSON of a success; else the status, the name of the error if it has one, and the body.
+/// Sends an HTTP request. Returns the JSON body on success, and otherwise the status, the error's name (if any) and the
+/// body.
 fn curl(url: &str, arguments: &[&str]) -> Result<Value, String> {
     let mut command = Command::new("curl");
     command.args(["-q", "-sS", "--noproxy", "*", "-H", "Content-Type: application/json"]);

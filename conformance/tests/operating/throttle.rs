@@ -1,9 +1,9 @@
-//! A bulk writer waits for the throttle, and leaves the log to small transactions.
+//! Tests that a bulk writer is throttled, which leaves log capacity for small transactions.
 
 use super::*;
 use redoubt_conformance::members;
 
-/// Lets the nodes go on when it is dropped, also after a failure.
+/// A guard that suspends three nodes, and resumes them on drop, even after a failure.
 struct NoQuorum<'a>(&'a Server);
 
 impl<'a> NoQuorum<'a> {
@@ -36,7 +36,7 @@ fn a_bulk_writer_waits_with_a_short_backlog_and_can_be_cancelled() {
     };
     let throttled = "pg_stat_activity WHERE wait_event_type = 'IO' AND wait_event = 'WriteThrottle'";
     let cancel = format!("SELECT pg_cancel_backend(pid) FROM {throttled}");
-    // Every page that the later statements need is cached from here on.
+    // After this, every page that the later statements need is cached.
     server.psql(&format!(
         "CREATE TABLE small AS SELECT 1 AS v; CREATE TABLE bulk (v text); {}; {cancel}",
         load(1)

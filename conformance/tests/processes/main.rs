@@ -1,4 +1,5 @@
-//! The cluster as real processes: a zone lost, a third node lost, a node back again, seen from clients.
+//! Tests a cluster of real processes from the clients' point of view: a zone is lost, then a third node, and then a
+//! node returns.
 
 mod pushdown;
 mod tails;
@@ -9,10 +10,10 @@ use redoubt_conformance::{Server, redoubt_binary, scratch_dir};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long anything may take that must happen.
+/// The timeout for anything that must eventually happen.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A counter of each node that runs.
+/// Returns a counter's value on each running node.
 fn counters(server: &Server, name: &str) -> Vec<u64> {
     status(&server.dir)["nodes"]
         .as_array()
@@ -40,7 +41,7 @@ fn a_zone_and_a_third_node_lost() {
         .expect("the binary starts");
     assert!(!refused.status.success(), "a second node 4 was started beside a living one");
 
-    // Zone a goes: nobody notices.
+    // Zone a is lost, and clients are unaffected.
     kill_9(&dir, "node-1");
     kill_9(&dir, "node-2");
     let before = clients.acknowledged();
@@ -49,7 +50,7 @@ fn a_zone_and_a_third_node_lost() {
     check_noted(&server, &noted, "after zone a was lost");
     assert_eq!(noted.iter().map(|(client, _)| client).collect::<std::collections::BTreeSet<_>>().len(), 4);
 
-    // A third node goes: writes wait, reads go on.
+    // A third node is lost: writes block, and reads continue.
     kill_9(&dir, "node-3");
     let mut write = server
         .psql_command()
@@ -62,7 +63,7 @@ fn a_zone_and_a_third_node_lost() {
         assert!(write.try_wait().expect("psql can be asked").is_none(), "a write did not wait for a quorum");
     }
 
-    // It comes back: writes go on, and it gets what it missed from its peers.
+    // A node returns: writes resume, and it fetches the records that it missed from its peers.
     let back = Member::start(&dir, &["--node", "1"]);
     let deadline = Instant::now() + LIMIT;
     let ended = loop {
@@ -79,7 +80,7 @@ fn a_zone_and_a_third_node_lost() {
     assert!(bytes("peer_record_bytes") > bytes("writer_record_bytes"), "{node}");
     check_noted(&server, &noted, "after node 1 came back");
 
-    // The whole cluster, stopped and started: the same rows.
+    // After a restart of the whole cluster, the rows are the same.
     assert_eq!(server.stop(), Some(0));
     drop(back);
     let server = Server::start_with(&dir, redoubt_conformance::unused_port(), &["--processes"]);

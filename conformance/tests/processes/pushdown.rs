@@ -1,4 +1,4 @@
-//! Scans that storage filters give the answers of those that it does not, and move less.
+//! Tests that scans filtered by the storage nodes give the same results as ordinary scans, and transfer less data.
 
 use crate::counters;
 use redoubt_conformance::{Server, scratch_dir, unused_port};
@@ -47,7 +47,7 @@ const CONDITIONS: &[&str] = &[
     "i > 200 OR s LIKE 'a%'",
 ];
 
-/// A server with these rows in storage, and none in its caches.
+/// Starts a server that has these rows in storage, and none in its caches.
 fn cold(dir: &Path, rows: &[&str], memory: &str) -> Server {
     let settings = [
         "--processes",
@@ -162,7 +162,7 @@ fn nodes_aggregate_blocks_that_everybody_sees() {
     }
 }
 
-/// The columns, distributions and conditions of TPC-H's sixth query.
+/// Uses the columns, distributions and conditions of TPC-H query 6.
 #[test]
 fn a_selective_scan_moves_a_twentieth() {
     let rows = "CREATE TABLE lineitem AS SELECT (1 + g % 50)::numeric(15, 2) AS quantity, (g * 1.01)::numeric(15, 2) AS price,
@@ -182,7 +182,7 @@ fn a_selective_scan_moves_a_twentieth() {
     let by_columns = server.psql(&format!("{forced}; {copy}"));
     assert_eq!(by_columns.lines().last(), Some(server.psql(&copy).as_str()));
     let served = || counters(&server, "bytes_served").iter().sum::<u64>();
-    // The table fits into memory: the second scan reads it, and the third finds it there.
+    // The table fits in memory: the second scan loads it, and the third finds it cached.
     let [pushed, read, cached] = [(); 3].map(|()| {
         let before = served();
         (server.psql(query), served() - before)

@@ -1,4 +1,4 @@
-//! Three nodes keep page images, unless the directory was made otherwise.
+//! Tests tail segments: only three nodes store page images, unless the directory was created without tail segments.
 
 use crate::{LIMIT, counters};
 use redoubt_conformance::members::{groups, kill_9, status};
@@ -6,7 +6,7 @@ use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::path::Path;
 use std::time::Instant;
 
-/// About 5 MB that compression does not take away.
+/// Inserts about 5 MB of incompressible data.
 const LOAD: &str = "INSERT INTO t SELECT string_agg(gen_random_uuid()::text, '') FROM generate_series(1, 100) g, generate_series(1, 1500) h GROUP BY h";
 
 fn start(dir: &Path, more: &[&str]) -> Server {
@@ -19,7 +19,7 @@ fn start(dir: &Path, more: &[&str]) -> Server {
     Server::start_with(dir, unused_port(), &[&small, more].concat())
 }
 
-/// The nodes with full segments, by group.
+/// Returns the nodes with full segments, for each group.
 fn full_nodes(dir: &Path) -> Vec<Vec<u64>> {
     let of_group = |group: &serde_json::Value| {
         let full =
@@ -48,7 +48,7 @@ fn tails_stand_in_for_full_segments_that_are_away() {
     load_until(&server, "peer_images", |nodes| nodes.iter().filter(|pages| **pages > 0).count() >= 3);
     let digest = "SELECT count(*), sum(hashtext(v)) FROM t";
     let expected = server.psql(digest);
-    // What was written since is now on the tails alone.
+    // Everything written since then now exists only in the tail segments.
     ["writer", "node-2", "node-4", "node-5", "node-6"].iter().for_each(|member| kill_9(&dir, member));
     server.kill();
     std::fs::remove_dir_all(dir.join("node-5")).expect("it is there");

@@ -1,4 +1,4 @@
-//! What tools for Aurora and RDS find: functions, settings and roles (`docs/aurora.md`).
+//! Tests the functions, settings and roles that tools for Aurora and RDS expect (`docs/aurora.md`).
 
 mod roles;
 
@@ -11,7 +11,7 @@ fn start(version: u32, settings: &[&str]) -> Server {
     Server::start_with(&scratch_dir("aurora").join("data"), unused_port(), &[&[&*version], settings].concat())
 }
 
-/// Runs statements in one session. Each comes with what it prints, or with the SQLSTATE of its error.
+/// Runs statements in one session. Each comes with its expected output, or with the SQLSTATE of its expected error.
 #[track_caller]
 fn check(server: &Server, user: &str, cases: &[(&str, &str)]) {
     let mut psql = server.psql_command();

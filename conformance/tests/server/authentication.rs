@@ -1,4 +1,4 @@
-//! Who gets in, and how: `pg_hba.conf`, SCRAM-SHA-256, TLS, through psql.
+//! Tests client authentication through psql: `pg_hba.conf`, SCRAM-SHA-256 and TLS.
 
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Passwords for everybody but the superuser, who sets the stage.
+/// Rules that require a password from every role except the superuser, which sets up the tests.
 const RULES: &str = "\
 host  all  postgres  all  trust
 host  all  refused   all  reject
@@ -23,7 +23,7 @@ fn start(name: &str, rules: &str, arguments: &[&str]) -> Server {
     Server::start_with(&dir, port, arguments)
 }
 
-/// psql as a user with a password; what it prints, or its error.
+/// Runs psql as a user with a password, and returns its output or its error.
 fn log_in(server: &Server, user: &str, password: &str, more: &str, sql: &str) -> Result<String, String> {
     let mut command = Command::new("psql");
     let place = format!(
@@ -78,7 +78,7 @@ fn passwords_are_proved() {
     check("bob", "secret one", Ok("bob"));
     let failed = |user: &str| format!("password authentication failed for user \"{user}\"");
     check("bob", "secret two", Err(&failed("bob")));
-    // Nobody learns which roles there are, or which have passwords.
+    // The error must not reveal which roles exist, or which have passwords.
     check("bare", "x", Err(&failed("bare")));
     check("ghost", "x", Err(&failed("ghost")));
     check("late", "x", Err(&failed("late")));
@@ -96,7 +96,7 @@ fn passwords_are_proved() {
     assert!(log.contains("password authentication failed") && !log.contains("secret"), "{log}");
 }
 
-/// libpq proves the normal form of a password (SASLprep), and so must a foreign server's client.
+/// libpq authenticates with the normalized password (SASLprep), and so must the client for foreign servers.
 #[test]
 fn passwords_beyond_ascii_are_normalized() {
     let server = start("saslprep", RULES, &[]);
@@ -130,7 +130,7 @@ fn failures_have_their_sqlstates() {
     };
     let error = |client: &mut RawClient| client.until_closed().last().expect("an error").error();
     assert!(error(&mut open("refused")).starts_with("28000 "));
-    // A proof that does not fit: the first message, then one with the server's nonce and a proof of zeros.
+    // Send an invalid SCRAM proof: the first message, then one with the server's nonce and a proof of zeros.
     let mut client = open("ghost");
     let request = client.receive().expect("a request");
     assert_eq!((request.kind, &request.body[..]), (b'R', &b"\0\0\0\x0aSCRAM-SHA-256\0\0"[..]));
@@ -141,7 +141,7 @@ fn failures_have_their_sqlstates() {
     let zeros = format!("{}=", "A".repeat(43));
     client.send(b'p', format!("c=biws,{nonce},p={zeros}").as_bytes());
     assert_eq!(error(&mut client), "28P01 password authentication failed for user \"ghost\"");
-    // What breaks the rules of the exchange.
+    // These messages violate the SASL protocol.
     for (bytes, expect) in [
         (message(b'Q', b"SELECT 1\0"), "08P01 expected SASL response, got message type 81"),
         (message(b'p', b"PLAIN\0\0\0\0\0"), "08P01 client selected an invalid SASL authentication mechanism"),
@@ -158,7 +158,7 @@ fn failures_have_their_sqlstates() {
     assert_eq!(server.psql("SELECT 1"), "1");
 }
 
-/// A certificate for `localhost` that vouches for itself.
+/// Creates a self-signed certificate for `localhost`.
 pub fn make_certificate(dir: &Path) -> (PathBuf, PathBuf) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["localhost".to_string()]).expect("a certificate");
@@ -195,7 +195,7 @@ fn connections_are_encrypted() {
         "SELECT version FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
         Ok("TLSv1.2"),
     );
-    // libpq takes SCRAM-SHA-256-PLUS when it is offered, and here insists on it.
+    // libpq chooses SCRAM-SHA-256-PLUS when it is offered, and here requires it.
     check("bob", "sslmode=require channel_binding=require", "SELECT 1", Ok("1"));
     check("bob", "sslmode=require channel_binding=disable", "SELECT 1", Ok("1"));
     let nowhere =
@@ -212,7 +212,7 @@ fn connections_are_encrypted() {
         Ok("20000000"),
     );
 
-    // Plaintext behind the request must not become part of the encrypted session.
+    // Plaintext sent after the SSLRequest must not become part of the encrypted session.
     use redoubt_conformance::raw_client::{RawClient, packet, startup};
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&[packet(80_877_103, b""), startup(b"user\0postgres\0\0")].concat());
@@ -243,7 +243,7 @@ fn rules_and_settings_are_read_again() {
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), failed);
     assert_eq!(server.psql("SHOW work_mem"), "9MB");
     assert_ne!(server.psql("SHOW port"), "1");
-    // Rules that cannot be read leave the old ones in force.
+    // If the new rules are invalid, the old ones stay in effect.
     write("pg_hba.conf", "host all all all ldap\n");
     assert_eq!(server.psql("SELECT pg_reload_conf()"), "t");
     assert_eq!(log_in(&server, "bob", "wrong", "", "SELECT 1"), failed);
@@ -290,12 +290,12 @@ fn system_user_names_the_method_and_the_login() {
     assert_eq!(shown.as_deref(), Ok("SET\nscram-sha-256:alice"));
 }
 
-/// libpq 15 polls its socket while the rest of a longer record lies in OpenSSL's buffer.
+/// With a longer record, libpq 15 would poll its socket while the rest of the record is already in OpenSSL's buffer.
 #[test]
 fn tls_records_fit_into_one_read_of_libpq() {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
-    /// TLS 1.3 adds the content type and the tag.
+    /// TLS 1.3 adds the content type and the authentication tag to each record.
     const OVERHEAD_BYTES: usize = 17;
     let dir = Server::start(&scratch_dir("tls-records").join("data")).kill();
     make_certificate(&dir);

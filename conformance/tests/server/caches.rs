@@ -1,4 +1,4 @@
-//! More data than `shared_buffers`: the file cache spares storage, and a server that starts warms itself.
+//! Tests data larger than `shared_buffers`: the file cache avoids reads from storage, and a server prewarms at startup.
 
 use redoubt_conformance::{Server, metrics, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The table has more pages than this, and `shared_buffers` a quarter as many.
+/// A lower bound on the table's size in pages. `shared_buffers` holds about a quarter of this.
 const PAGES: f64 = 2000.0;
-/// In the 512-byte blocks that `stat` counts.
+/// The size of a page patch in the file cache, in the 512-byte blocks that `stat` counts.
 const BLOCKS_PER_PATCH: u64 = 2;
 const TABLE: &str = "CREATE TABLE t AS SELECT g AS k, 1 AS n, rpad('secret', 900, 'x') AS filler FROM generate_series(1, 20000) g";
 
@@ -44,7 +44,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 
-/// Scans the table, and checks the answer and where its pages came from.
+/// Scans the table, and checks the result and whether the pages were read from storage.
 fn check((server, port): &(Server, u16), sum: &str, is_from_storage: bool, why: &str) {
     let reads = || metrics(*port, ["redoubt_page_reads_total"]).expect("the server counts")[0];
     let before = reads();
@@ -89,11 +89,11 @@ fn pages_come_from_the_file_cache_and_return_to_it_after_a_start() {
     (0..2).for_each(|_| check(&running, "22000", true, "without the file cache"));
 }
 
-/// Starts a server that finds its predecessor's file cache.
+/// Starts a server that reuses the file cache of the previous run.
 fn start_warm(dir: &Path) -> (Server, u16) {
     let _absent = fs::remove_file(dir.join("prewarm"));
     let running = start(dir, "archive_mode=on");
-    // The old index is gone by now, and the new one follows the verification.
+    // The old cache index has been deleted by now, and the new one is written after the cache is verified.
     wait_until("it is verified", || dir.join("file_cache/index").exists());
     running
 }
@@ -112,15 +112,15 @@ fn the_file_cache_survives_a_stop_and_a_power_loss() {
             .expect("private");
         }
         let running = start(&dir, "archive_mode=on");
-        // What is not archived stays in the nodes' log.
+        // Records that are not yet archived stay in the nodes' log.
         running.0.psql("ALTER SYSTEM SET archive_timeout = '1h'");
         running.0.psql(&format!("SELECT pg_switch_wal(); {TABLE}"));
         running.0.psql("CREATE TABLE pushes_it_out AS TABLE t LIMIT 9000");
-        // The file has the old version of a page that stays in memory.
+        // Change a page that stays in memory, so that the file cache has an outdated version of it.
         running.0.psql("DELETE FROM t WHERE ctid = '(5,1)'");
         assert_eq!(running.0.stop(), Some(0));
         let running = start_warm(&dir);
-        // All that the disk has of the cache is from before the next change.
+        // Save the cache index, to simulate a power loss in which the next change never reaches the cache on disk.
         fs::copy(cache.join("index"), dir.with_file_name("index")).expect("copied");
         check(&running, "19999", false, "after a stop");
         running.0.psql("DELETE FROM t WHERE ctid = '(900,1)'");
@@ -145,7 +145,7 @@ fn the_file_cache_of_another_history_is_not_used() {
         Command::new(redoubt_binary()).args(["backtrack", "--name", "p", "-D"]).arg(&dir).output();
     assert!(backtrack.expect("the binary starts").status.success());
     copy(&dir, &twin);
-    // Both give the same pages the same LSNs.
+    // Both histories assign the same LSNs to the same pages.
     for (dir, n, sum) in [(&dir, 2, "20200"), (&twin, 3, "20400")] {
         let running = start(dir, cold);
         running.0.psql(&format!("UPDATE t SET n = {n} WHERE k % 100 = 1"));
@@ -165,12 +165,13 @@ fn dropped_tables_leave_the_file_cache() {
         let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
         files.flat_map(|file| file.metadata()).map(|file| file.blocks()).sum()
     };
-    // It does not compress, so the catalogs are a small part of the cache.
+    // The table is incompressible, so the catalogs are only a small part of the cache.
     server.psql(
         "CREATE TABLE t AS SELECT k, (SELECT string_agg(sha512(int4send(k * 14 + i)), '') FROM generate_series(1, 14) i)
          FROM generate_series(1, 20000) k",
     );
-    // A page leaves memory only once it is durable and another comes in, so one pass may write few patches.
+    // A page is evicted from memory only when it is durable and another page is loaded, so one pass may write few
+    // patches.
     wait_until("most pages have a patch", || {
         server.psql("SELECT max(prosrc) FROM pg_proc; BEGIN; DELETE FROM t WHERE k % 8 = 0; ROLLBACK");
         blocks("patches") > PAGES as u64 * BLOCKS_PER_PATCH

@@ -1,7 +1,7 @@
-//! The cancel sweep: every kind of plan node runs without end under every kind of consumer, and has to stop at a timeout, a cancel
-//! and a terminate. So do statements that never get past the analyzer, the planner or EXPLAIN.
+//! The cancel sweep: runs every kind of plan node endlessly under every kind of consumer, and checks that a timeout, a
+//! cancel and a terminate request each stop it. Also covers statements that never finish analysis, planning or EXPLAIN.
 //!
-//! `conformance/cancel` has the cases. `CANCEL_ONLY` selects the runs whose names contain its value.
+//! The cases are in `conformance/cancel`. `CANCEL_ONLY` selects the runs whose names contain its value.
 
 mod cases;
 mod subject;
@@ -11,13 +11,13 @@ use redoubt_conformance::project_path;
 use std::time::Duration;
 use subject::{Stop, Subject};
 
-/// The processor time that a statement is meant to take after it was told to stop. Runs that take longer are listed.
+/// The target for the CPU time that a statement uses after a stop request. Runs that exceed it are listed.
 const GOAL: Duration = Duration::from_millis(100);
 
-/// Something that reads the rows of a query.
+/// A statement that consumes the rows of a query.
 struct Consumer {
     name: &'static str,
-    /// Runs first, and is not interrupted.
+    /// A setup statement that runs first and is not interrupted.
     before: &'static str,
     statement: &'static str,
 }
@@ -46,7 +46,7 @@ fn every_node_under_every_consumer() {
     sweep(Duration::from_millis(150), |_, _| true);
 }
 
-/// Each case runs once. The consumers and the ways to stop take turns.
+/// Runs each case once, rotating through the consumers and the stop methods.
 #[test]
 fn a_slice_of_the_sweep() {
     sweep(Duration::from_millis(30), |case, (run, runs)| run == case % runs);
@@ -68,7 +68,7 @@ fn every_kind_of_node_has_a_case() {
     assert!(missing.is_empty(), "conformance/cancel/endless.txt needs a case for {missing:?}");
 }
 
-/// A rewrite that doubled an expression at every step of these chains would never end.
+/// Planning would never finish if a rewrite doubled an expression at every level of these chains.
 #[test]
 fn chains_of_subqueries_are_planned() {
     let (mut subject, mut faults) = (Subject::start("chains"), Vec::new());
@@ -83,7 +83,8 @@ fn chains_of_subqueries_are_planned() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
-/// Stops each statement after `delay`. `is_chosen` gets the number of a case, and the number and count of its runs.
+/// Runs the cases, stopping each statement after `delay`. `is_chosen` selects runs by the case's index, the run's index
+/// and the case's number of runs.
 fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
     let only = std::env::var("CANCEL_ONLY").unwrap_or_default();
     let mut subject = Subject::start(&format!("cancel-{}", delay.as_millis()));
@@ -122,7 +123,7 @@ fn sweep(delay: Duration, is_chosen: fn(usize, (usize, usize)) -> bool) {
     assert!(faults.is_empty(), "{} runs fail: {faults:#?}", faults.len());
 }
 
-/// For each consumer that suits the case: its name, what runs first, and the statement that has to stop.
+/// Returns the name, the setup statement and the statement to stop, for each consumer that applies to the case.
 fn statements_of(subject: &Subject, case: &Case) -> Vec<(&'static str, String, String)> {
     let query = match &case.work {
         Work::Query(query) => query,
@@ -130,12 +131,12 @@ fn statements_of(subject: &Subject, case: &Case) -> Vec<(&'static str, String, S
         Work::MadeBy(maker) => return vec![("alone", String::new(), subject.value_of(maker))],
     };
     let fill = |text: &str| text.replace("{with}", &case.with).replace("{query}", query);
-    // A cursor cannot have a WITH query that writes.
+    // A cursor cannot have a data-modifying WITH query.
     let suitable = CONSUMERS.iter().filter(|consumer| case.with.is_empty() || consumer.before.is_empty());
     suitable.map(|consumer| (consumer.name, fill(consumer.before), fill(consumer.statement))).collect()
 }
 
-/// Makes sure that the planner still gives the query the node that the case is about.
+/// Checks that the query's plan still contains the node that the case is meant to test.
 fn check_plan(subject: &Subject, case: &Case) -> Result<(), String> {
     let (Work::Query(query), Some(shown)) = (&case.work, &case.shown) else { return Ok(()) };
     let plan = subject.value_of(&format!("{}; EXPLAIN (COSTS OFF) {} {query}", case.settings, case.with));

@@ -1,4 +1,4 @@
-//! Jobs and tokens when the wall clock jumps.
+//! Tests `pg_cron` jobs and login tokens when the wall clock jumps.
 
 use redoubt_conformance::{Server, ShiftedClock, redoubt_binary, scratch_dir, unused_port};
 use std::process::Command;

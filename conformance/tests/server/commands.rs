@@ -1,4 +1,4 @@
-//! The everyday commands, with the habits and slips of someone who knows `pg_ctl`.
+//! Tests the everyday commands, including the habits and mistakes of a user who knows `pg_ctl`.
 
 mod status;
 
@@ -21,7 +21,7 @@ impl Shell {
         Server::start_with(&self.0.join(name), unused_ports(6), &Vec::from_iter(arguments.split_whitespace()))
     }
 
-    /// The exit code, and both outputs.
+    /// Runs a command line, and returns its exit code and its combined stdout and stderr.
     fn run(&self, line: &str) -> (Option<i32>, String) {
         let mut bash = Command::new("bash");
         bash.arg("-c").arg(format!("redoubt() {{ \"$0\" \"$@\"; }}; exec 2>&1; {line}"));
@@ -122,7 +122,7 @@ fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
     shell.check("redoubt status", 0, "the configuration does not load");
     shell.check("sed -i /work_men/d data/postgresql.conf", 0, "");
 
-    // Their lock files name the process of the original.
+    // The lock files of a copied directory contain the process ID of the original server.
     for copy in ["cp", "ln"] {
         let files = format!(
             "for file in REDOUBT_VERSION .lock volume/.lock; do {copy} data/$file {copy}/$file; done"
@@ -139,7 +139,7 @@ fn an_embedded_server_is_backed_up_reloaded_and_stopped() {
     assert!(!members::is_running(server.pid()));
     assert_eq!(server.stop(), Some(0));
     assert!(shell.check("redoubt status", 3, "redoubt start -D data").starts_with("stopped"));
-    // Another program with a command `start`, which reads a lock file.
+    // Another program that has the argument `start` and a lock file open must not be mistaken for the server.
     shell.check(r#"echo '"$1" stop; exit' >start; bash start "$0" <data/.lock"#, 1, "no server is running");
     for words in ["stop", "reload", "backup", "ctl status", "ctl check", "ctl failover"] {
         let said = shell.check(
@@ -180,7 +180,7 @@ fn members_that_are_missing_are_named_and_those_started_by_hand_are_stopped() {
     shell.wait_for("redoubt status", "healthy");
     let pids = ["node-1", "node-2", "node-3", "instance-1", "instance-2"]
         .map(|member| members::pid(&server.dir, member));
-    // The nodes outlast the engines, also without waiting.
+    // The storage nodes are stopped only after the instances, even with `-W` (no waiting).
     members::signal(&server.dir, "instance-2", "-STOP");
     shell.check("redoubt stop -W -t 0", 1, &format!("process {} has not stopped", pids[4]));
     members::signal(&server.dir, "instance-2", "-CONT");

@@ -1,4 +1,4 @@
-//! The container's start script: its arguments, its variables and its initialisation scripts.
+//! Tests the container's start script: its arguments, environment variables and initialisation scripts.
 
 use redoubt_conformance::{Server, project_path, redoubt_binary, scratch_dir, unused_port};
 use std::fs;

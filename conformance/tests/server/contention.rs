@@ -1,10 +1,10 @@
-//! Many sessions on the same rows.
+//! Tests many sessions that contend for the same rows.
 
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, pgbench, project_path, scratch_dir, unused_port};
 use std::process::Command;
 
-/// More clients than admission lets wait for locks on a few cores.
+/// Uses more clients than admission control allows to wait for locks on a machine with few cores.
 #[test]
 fn contended_loads_stay_consistent() {
     let server = Server::start_with(
@@ -48,7 +48,7 @@ fn connections_leave_descriptors_to_storage() {
     let mut session = redoubt_conformance::OpenSession::start(&server);
     assert_eq!(session.run("CREATE TABLE t (x uuid[]);"), "00000");
     let _idle = Vec::from_iter((0..256).map(|_| std::net::TcpStream::connect(("127.0.0.1", port))));
-    // The log needs further files for this.
+    // This insert makes the log open more files.
     let fill = "INSERT INTO t SELECT array_agg(gen_random_uuid()) FROM generate_series(1, 3000000) n GROUP BY n / 100;";
     assert_eq!(session.run(fill), "00000");
 }

@@ -1,4 +1,4 @@
-//! The units, the alert rules, and the modes of what a server makes.
+//! Tests the systemd units, the alert rules, and the permissions of the files that a server creates.
 
 use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
 use std::fs;
@@ -10,7 +10,7 @@ fn checkout(path: &str) -> PathBuf {
     redoubt_conformance::project_path(path)
 }
 
-/// The standard output of a success, or all that a failure says.
+/// Runs a command. Returns its stdout on success, and all of its output on failure.
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -50,7 +50,7 @@ fn systemd_accepts_the_units() {
         scratch.join(name)
     });
     let output = Command::new("systemd-analyze").arg("verify").args(units).output().expect("it runs");
-    // An unknown key is only a warning.
+    // systemd only warns about an unknown key, so check stderr too.
     assert!(
         output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("redoubt"),
         "{output:?}"

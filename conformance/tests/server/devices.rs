@@ -1,5 +1,5 @@
-//! The devices of storage nodes: the same results by each, also where the kernel refuses io_uring, and a log that says
-//! which one is in use.
+//! Tests the I/O backends (devices) of storage nodes: each gives the same results, including when the kernel blocks
+//! io_uring, and the log reports which one is in use.
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 const REFUSED: &str = "device=portable, because io_uring is refused: Operation not permitted";
 
-/// `redoubt start` to which the kernel refuses io_uring.
+/// Returns a `redoubt start` command for which the kernel blocks io_uring.
 fn refused(dir: &Path, port: u16, arguments: &[&str]) -> Command {
     let plain = Server::command(dir, port, arguments);
     let mut command = Command::new(env!("CARGO_BIN_EXE_without_io_uring"));
@@ -20,12 +20,12 @@ fn start_refused(dir: &Path) -> Server {
     Server::start_by(refused(dir, port, &["-c", "redoubt.io_method=auto"]), dir, port)
 }
 
-/// The log lines that say which device is in use, one for each start.
+/// Returns the log lines that report the device in use, one for each start.
 fn device_lines(dir: &Path) -> Vec<String> {
     Server::log(dir).lines().filter(|line| line.contains("device=")).map(str::to_owned).collect()
 }
 
-/// Makes rows, and changes some of them in a transaction that is rolled back.
+/// Inserts rows, and changes some of them in a transaction that is rolled back.
 fn fill(server: &Server) {
     server.psql("CREATE TABLE t (k int PRIMARY KEY, v text)");
     server.psql("INSERT INTO t SELECT g, repeat(g::text, 20) FROM generate_series(1, 5000) g");
@@ -70,7 +70,7 @@ fn the_same_results_where_io_uring_is_refused() {
     assert_eq!(lines.len(), 2, "one line a start: {lines:?}");
     assert!(lines.iter().all(|line| line.contains(REFUSED)), "{lines:?}");
 
-    // What one device wrote, the next one reads.
+    // Data written through one device can be read through another.
     let server = Server::start(&dir);
     assert_eq!(server.psql("SELECT v FROM t WHERE k = 0"), "written without a ring");
     server.psql("DELETE FROM t WHERE k = 0");

@@ -1,4 +1,4 @@
-//! The documents say what the binary does: the tutorial runs, and what is generated or counted is current.
+//! Tests that the documentation matches the binary: the tutorial runs, and generated pages and counts are up to date.
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_ports};
 use std::fs;
@@ -10,7 +10,7 @@ const TUTORIAL_PORT: u16 = 6700;
 const TUTORIAL_PORTS: u16 = 21;
 const END_OF_STEP: &str = "-- end of step\n";
 
-/// Its `sh` blocks run in one shell. One that is followed by a `text` block must print that.
+/// Runs the tutorial's `sh` blocks in one shell. If a `text` block follows one, it is the expected output.
 #[test]
 fn the_tutorial_prints_what_it_says() {
     let page = read("docs/tutorial.md");
@@ -23,7 +23,7 @@ fn the_tutorial_prints_what_it_says() {
         }
     }
     let script: String = steps.iter().flat_map(|(commands, _)| [commands, "echo ", END_OF_STEP]).collect();
-    // On a busy machine nobody is to be given up for being slow.
+    // Use long timeouts, so that a slow member is not treated as failed on a busy machine.
     let patient = "--processes -c redoubt.writer_lease_ms=60s -c redoubt.reader_timeout_s=120";
     let output = run_in_empty_directory(&with_unused_ports(&script).replace("--processes", patient));
     let printed: Vec<&str> = output.split_terminator(END_OF_STEP).collect();
@@ -50,7 +50,7 @@ fn the_generated_pages_are_current() {
     }
 }
 
-/// Those that a server exports, and those that the code names for other occasions.
+/// Covers the metrics that this server exports, and those that the code emits only in other situations.
 #[test]
 fn every_metric_is_listed() {
     let (port, page) = (unused_ports(2), read("docs/metrics.md"));
@@ -133,7 +133,7 @@ fn with_unused_ports(script: &str) -> String {
     script.split_inclusive(|c: char| !c.is_ascii_digit()).map(moved).collect()
 }
 
-/// What the script prints, errors included. It must succeed and leave nothing behind.
+/// Runs a script and returns its output, including errors. It must succeed and leave the directory empty.
 fn run_in_empty_directory(script: &str) -> String {
     let (home, dir) = (scratch_dir("tutorial-home"), scratch_dir("tutorial"));
     let binary = fs::canonicalize(redoubt_binary()).expect("the binary exists");
@@ -148,7 +148,7 @@ fn run_in_empty_directory(script: &str) -> String {
     let status = shell.wait().expect("it ends");
     let output = fs::read_to_string(home.join("output")).expect("read");
     if !status.success() {
-        // Its servers may still run.
+        // Servers that the script started may still be running.
         Command::new("kill").args(["-KILL", "--", &format!("-{}", shell.id())]).output().expect("kill runs");
         panic!("{status} in {}:\n{output}", dir.display());
     }

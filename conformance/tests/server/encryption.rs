@@ -1,4 +1,4 @@
-//! Encryption at rest, as an operator uses it and as somebody who has the disk sees it.
+//! Tests encryption at rest: the operator's commands, and what someone with access to the disk can read.
 
 use redoubt_conformance::{OpenSession, Server, redoubt_binary, scratch_dir, unused_port};
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use std::process::Command;
 const SECRET: &str = "Qz7-not-for-the-disk";
 const DIGEST: &str = "SELECT count(*), sum(hashtext(t::text)) FROM t";
 
-/// A data directory, and the keys that commands on it get.
+/// A data directory, and the encryption keys passed to commands that run on it.
 struct Home {
     dir: PathBuf,
     keys: Option<PathBuf>,
@@ -33,7 +33,7 @@ impl Home {
         Server::start_by(command, &self.dir, port)
     }
 
-    /// Runs a command to its end; this one gets the keys from a command.
+    /// Runs a command to completion and checks its result. The keys are supplied through `REDOUBT_KEY_COMMAND`.
     fn check(&self, words: &str, expect: Result<&str, &str>) {
         let mut command = Command::new(redoubt_binary());
         command
@@ -56,7 +56,7 @@ fn has_secret(path: &Path) -> bool {
     Command::new("grep").args(["-rqaF", SECRET]).arg(path).status().expect("grep runs").success()
 }
 
-/// Puts the secret everywhere that a server stores anything, and says where it can be read.
+/// Writes the secret to every place where a server stores data, and returns the places where it is readable.
 fn where_it_shows(home: &Home) -> BTreeSet<&'static str> {
     let server = home.start("-c shared_buffers=2MB -c redoubt.log_lazy_size=16MB");
     server.psql(&format!(
@@ -174,7 +174,7 @@ fn a_drill_has_only_the_current_key_and_passes_soon_after_a_rotation() {
     let server = home.start("--copies 1 -c archive_mode=on");
     server.psql("CREATE TABLE t AS SELECT 7");
     home.check("ctl backup drill", Ok("proven"));
-    // The server still has the key that a new machine would lack.
+    // The server still has the old key, which a new machine would lack.
     home.with(&[&new]).check("ctl backup drill", Err("not among the given keys"));
     home.check("ctl backup verify", Err("is unverified"));
     home.with(&[&new, &old]).check("ctl key rotate", Ok(""));

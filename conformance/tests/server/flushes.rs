@@ -1,4 +1,5 @@
-//! Every commit of a single client reaches the disk as a flush. `kill -9` cannot show that: it leaves the disk's cache alone.
+//! Tests that every commit of a single client flushes the disk. A `kill -9` test cannot show this, because it does not
+//! drop the disk's cache.
 
 use redoubt_conformance::disk::{device_flushes, device_needs_flushes};
 use redoubt_conformance::{Server, say_skipped, scratch_dir, unused_port};
@@ -26,7 +27,8 @@ fn commits_flush_the_disk() {
     }
 }
 
-/// The flushes and cache hints of a server from its start until it has answered, with the paths of their files.
+/// Traces a server from its start until it accepts queries. Returns its flush and `fadvise` calls, with their file
+/// paths.
 fn traced_start(dir: &std::path::Path) -> String {
     let (port, trace) = (unused_port(), dir.with_extension("trace"));
     let (start, mut strace) = (Server::command(dir, port, &[]), std::process::Command::new("strace"));

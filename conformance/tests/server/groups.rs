@@ -1,4 +1,5 @@
-//! A volume of several protection groups under load: mini-transactions that span groups are whole after `kill -9`.
+//! Tests a volume with several protection groups under load: mini-transactions that span groups stay atomic after `kill
+//! -9`.
 
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
 use redoubt_conformance::{Server, pgbench, redoubt_binary, scratch_dir, unused_port};
@@ -10,11 +11,11 @@ use std::process::{Command, Stdio};
 const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
-/// Segments of 8 MiB: pgbench's tables at scale 3 lie in more than four of them.
+/// Arguments for 8 MiB segments. pgbench's tables at scale 3 span more than four of them.
 const SMALL_SEGMENTS: [&str; 2] = ["--segment-pages", "1024"];
 const ROUNDS: u64 = 4;
 const CLIENTS: u64 = 4;
-/// Acknowledged transactions of the noting clients before each kill.
+/// The number of transactions that the write clients must have acknowledged before each kill.
 const BEFORE_KILL: u64 = 100;
 
 fn load(server: &Server, arguments: &[&str]) -> Command {
@@ -35,7 +36,7 @@ fn status(dir: &Path) -> Value {
     serde_json::from_str(&ctl(&["status", "--json"], dir)).expect("ctl status --json prints JSON")
 }
 
-/// How many mini-transactions with records of more than one group lie whole in a described stretch of a log.
+/// Counts the complete mini-transactions in a log dump that have records in more than one group.
 fn spanning(log: &str) -> usize {
     let mut records: Vec<(u64, &str, bool)> = log
         .lines()
@@ -87,7 +88,7 @@ fn mini_transactions_over_several_groups_survive_whole() {
         let sums = server.psql(BALANCES);
         let sums: Vec<&str> = sums.split('|').collect();
         assert!(sums.iter().all(|sum| *sum == sums[0]), "{when}: {sums:?}");
-        // A split of which half is there loses rows for whoever comes by the index.
+        // A half-applied page split would make index scans miss rows.
         let by_table = server.psql("SELECT count(*), sum(number) FROM kept");
         let by_index = "SET enable_seqscan = off; SELECT count(*), sum(number) FROM kept WHERE client >= 0";
         assert_eq!(server.psql(by_index), by_table, "{when}: table and index disagree");

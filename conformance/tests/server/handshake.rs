@@ -1,4 +1,4 @@
-//! Versions of the protocol, and TLS without an SSLRequest.
+//! Tests protocol version negotiation, and direct TLS without an SSLRequest.
 
 use crate::authentication::make_certificate;
 use redoubt_conformance::raw_client::{Message, RawClient, packet};

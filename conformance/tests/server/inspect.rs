@@ -1,4 +1,4 @@
-//! `redoubt ctl inspect`: what a storage node has on disk, in words.
+//! Tests `redoubt ctl inspect`, which prints a storage node's on-disk data in readable form.
 
 use redoubt_conformance::{Exit, Server, redoubt_binary, scratch_dir};
 use std::path::Path;
@@ -15,7 +15,7 @@ fn inspect(dir: &Path, arguments: &[&str]) -> Result<String, Exit> {
     }
 }
 
-/// The numbers of the last record with this mark in hexadecimal, and of its page.
+/// Finds the last record in a log dump whose description contains `mark`, and returns its LSN and page number.
 fn record_with(log: &str, mark: &str) -> (String, String) {
     let lines: Vec<&str> = log.lines().map(str::trim_start).collect();
     let at = lines.iter().rposition(|line| line.contains(mark)).expect("the row is in the log");
@@ -32,15 +32,15 @@ fn a_row_is_found_in_the_log_and_on_its_page() {
     server.psql("INSERT INTO seen VALUES ('Yes!')");
     let refused = inspect(&dir, &["--node", "0", "--page", "1"]).expect_err("the server runs");
     assert!(refused.stderr.contains("stop it first") && refused.stderr.lines().count() == 1, "{refused:?}");
-    // Stopped and not killed: a node may be behind what four of six have acknowledged.
+    // Stop the server instead of killing it, because a node may lack records that four of the six have acknowledged.
     assert_eq!(server.stop(), Some(0));
 
     let log = inspect(&dir, &["--node", "3", "--log", "1..1000000000"]).expect("described");
-    // The first row of a table is the last first item of a page that a session has put anywhere.
+    // The table's first row is the most recent insert into slot 0 of any page.
     let (lsn, page) = record_with(&log, "insert item slot 0");
     assert!(log.contains(" CPL "), "ends of mini-transactions are marked");
     for node in ["0", "3", "5"] {
-        // Without a record number it is told as far as the node knows that all is durable, which may be less.
+        // Without `--lsn`, the page is shown as of the durable LSN known to the node, which may be earlier.
         let text = inspect(&dir, &["--node", node, "--page", &page, "--lsn", &lsn]).expect("described");
         assert!(text.starts_with("segment "), "{text}");
         assert!(text.contains(&format!("\npage {page} lsn ")) && text.contains("\n  slot 0 "), "{text}");

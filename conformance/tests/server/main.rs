@@ -1,4 +1,4 @@
-//! A server as a whole: installing, starting, logging in, load, crashes and upgrades.
+//! Tests of a whole server: installation, startup, authentication, load, crashes and upgrades.
 
 mod aurora;
 mod authentication;

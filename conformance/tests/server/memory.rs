@@ -1,10 +1,10 @@
-//! Statements that need more than `work_mem`: the answers are the same, the memory is bounded, and nothing is left
-//! behind.
+//! Tests statements that need more than `work_mem`: results are unchanged, memory use is bounded, and no temporary
+//! files remain.
 
 use redoubt_conformance::{Server, scratch_dir};
 use std::fs;
 
-/// Queries whose order is total, over rows that a seed makes.
+/// Queries with a total sort order, over deterministic pseudo-random rows.
 const QUERIES: &[&str] = &[
     "SELECT k, t FROM wide ORDER BY t, k",
     "SELECT k, t FROM wide ORDER BY n DESC NULLS LAST, k OFFSET 3000 LIMIT 40",
@@ -43,7 +43,7 @@ fn prepare(server: &Server) {
     );
 }
 
-/// Temporary files that the server still has open: they have no names.
+/// Counts the temporary files that the server still has open. They are unlinked, so no directory lists them.
 fn open_files(server: &Server) -> usize {
     let links = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("the server's files can be listed");
     links
@@ -99,7 +99,7 @@ fn what_cannot_spill_fails_alone() {
         let error = fails(&format!("{limit}{query}"));
         assert!(error.contains("out of memory"), "{query}: {error}");
     }
-    // The session's next statements have all of it again.
+    // Later statements can use the full memory limit again.
     let again = format!(
         "{limit}SELECT count(*) FROM (SELECT array_agg(i) FROM generate_series(1, 40000) i GROUP BY i % 2) x"
     );
@@ -137,7 +137,7 @@ fn any_of_a_large_array_subquery_is_joined() {
     assert_eq!(server.psql(query), "300000");
 }
 
-/// The most memory that a process has had, in KiB.
+/// Returns the server's peak resident memory, in KiB.
 fn peak_kib(server: &Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("Linux tells");
@@ -175,7 +175,7 @@ fn checks_of_references_wait_in_a_file() {
     let insert = "INSERT INTO child SELECT i, 'p' || i FROM generate_series(1, 5000) i";
     server.psql(&format!("{scarce}{insert}"));
     assert_eq!(server.psql("SELECT count(*), sum(p) FROM child"), "5000|12502500");
-    // The last row of all is looked at too, and it is the error that is told.
+    // The very last row is checked too, and its violation is reported.
     let error = server
         .try_psql(&format!("{scarce}{insert} UNION ALL SELECT 5000, 'p5001'"))
         .expect_err("no such parent");

@@ -1,4 +1,4 @@
-//! `redoubt.memory_limit`: whose memory is whose, and who fails at the limit.
+//! Tests `redoubt.memory_limit`: how memory is attributed to sessions, and which statement fails at the limit.
 
 use redoubt_conformance::raw_client::{Message, RawClient, message};
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
@@ -15,7 +15,7 @@ fn start(name: &str) -> Server {
     Server::start_with(&scratch_dir(name).join("data"), unused_port(), &settings)
 }
 
-/// With default settings, and 1,100 MB of a resource of `prlimit`.
+/// Starts a server with default settings, and with the given `prlimit` resource limited to 1,100 MB.
 fn start_under_ulimit(name: &str, resource: &str) -> Server {
     let (dir, port) = (scratch_dir(name).join("data"), unused_port());
     let start = Server::command(&dir, port, &["--copies=1"]);
@@ -24,14 +24,14 @@ fn start_under_ulimit(name: &str, resource: &str) -> Server {
     Server::start_by(capped, &dir, port)
 }
 
-/// The first error's SQLSTATE, or else the last row's first value.
+/// Returns the SQLSTATE of the first error, or else the first value of the last row.
 fn outcome(answer: &[Message]) -> String {
     let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
     error.or_else(|| Some(String::from_utf8_lossy(row?.values()[0]?).into())).unwrap_or_default()
 }
 
-/// A session whose memory others can ask for.
+/// A session with a known process ID, so that other sessions can query its memory use.
 struct Watched {
     client: RawClient,
     pid: String,
@@ -53,7 +53,7 @@ impl Watched {
         bytes.parse::<i64>().expect("a number") / MB
     }
 
-    /// Starts a statement that holds so much and then waits, and returns when it does.
+    /// Starts a statement that allocates `megabytes` and then blocks in `wait`. Returns once it is blocked.
     fn hold(&mut self, server: &Server, megabytes: i64, wait: &str) {
         let fill = format!("FOR i IN 1..{megabytes} * 16 LOOP s[i] := repeat('x', 65000) || i; END LOOP");
         let block = format!("DO $$ DECLARE s text[]; BEGIN {fill}; PERFORM {wait}; END $$\0");
@@ -87,9 +87,9 @@ fn assert_stayed_near_the_limit(server: &Server) {
     assert!(peak_mb < LIMIT_MB * 3 / 2, "the server had {peak_mb} MB");
 }
 
-/// The megabytes that are left to statements.
+/// Returns the memory available to statements, in megabytes.
 fn room_mb(server: &Server) -> i64 {
-    // A claim that is refused has returned all freed memory to the system.
+    // By the time a reservation fails, all freed memory has been returned to the operating system.
     server
         .try_psql(&format!("SELECT length(repeat('x', {}))", (LIMIT_MB / 2 - 1) * MB))
         .expect_err("no room");
@@ -110,7 +110,7 @@ fn the_statement_that_holds_most_fails() {
         assert_eq!(outcome(&large.client.until_ready()), "53200");
         assert_eq!(large.ask("SELECT 2"), "2");
     }
-    // A claim that could never be met ends nobody else.
+    // A reservation that could never be satisfied does not abort other statements.
     let mut large = Watched::connect(&server);
     large.hold(&server, room_mb / 2, "pg_advisory_lock(1)");
     assert_eq!(locker.ask("SELECT length(repeat('x', 500000000))"), "53200");
@@ -200,7 +200,8 @@ fn a_long_argument_needs_room_on_the_machine_for_its_copies() {
     assert_eq!(first.ask(&of(130, "left($, 2)")), "xx");
     assert_eq!(first.ask(&of(130, "$ LIKE 'x%'")), "t");
 
-    // Each fits alone. The second waits for the first, though not for ever: that waits for its lock.
+    // Each statement fits on its own. The second waits for the first, but not forever, because the first is waiting for
+    // the second's lock.
     second.ask("SELECT pg_advisory_lock(1)");
     first.client.send(b'Q', of(50, "ascii($), pg_advisory_lock(1)\0").as_bytes());
     wait_until(|| server.psql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
@@ -231,7 +232,7 @@ fn statements_and_their_stacks_stay_within_ulimit() {
         }
         at_once(1, "SELECT length(repeat(repeat('x', 1000), 50000))", &["50000000"]);
         at_once(70, "SELECT length(x), pg_sleep(0.3) FROM repeat('x', 1000000) x", &["1000000", "53000"]);
-        // Idle threads now have all the room that lasting stacks may take.
+        // Idle threads now use up the whole budget for long-lived stacks.
         let recursion = "CREATE FUNCTION deep(n int) RETURNS int LANGUAGE plpgsql
             AS 'BEGIN RETURN CASE n WHEN 0 THEN 0 ELSE 1 + deep(n - 1) END; END'; SELECT deep(600)";
         at_once(1, recursion, &["600"]);
@@ -328,7 +329,7 @@ fn pgbench_runs_beside_twenty_greedy_sessions() {
 fn abandoned_connection_attempts_leave_nothing() {
     use rustix::net::{AddressFamily, SocketType};
     let server = start("attempts");
-    // With its queue full, it neither accepts nor refuses.
+    // A listener with a full backlog neither accepts nor refuses connections.
     let (deaf, port) =
         (rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap(), unused_port());
     rustix::net::bind(&deaf, &std::net::SocketAddr::from(([127, 0, 0, 1], port))).unwrap();
@@ -352,7 +353,7 @@ fn a_jsonpath_filter_does_not_take_a_cancel_for_false() {
     let mut session = Watched::connect(&server);
     session.ask("CREATE TABLE t AS SELECT jsonb_agg(1e130000) AS v FROM generate_series(1, 100)");
     session.ask("SET statement_timeout = '500ms'");
-    // Nearly all of the time goes to the divisions, whose other errors the filter ignores.
+    // Nearly all of the time is spent in the divisions, where the filter ignores all errors other than a cancel.
     let divisor = "jsonb_build_object('d', repeat('7', 60000)::numeric)";
     let filter = format!("SELECT jsonb_path_exists(v, '$[*] ? (@ / $d < 0)', {divisor}) FROM t");
     assert_eq!(session.ask(&filter), "57014");

@@ -1,8 +1,8 @@
-//! Nothing is replayed: a server that was killed under load answers soon, however much of its log has not been made into
-//! page images.
+//! Tests that crash recovery replays no log: a server that was killed under load accepts queries quickly, however much
+//! of its log has not been coalesced into page images.
 //!
-//! `make test-all` looks at counts, which are the same on any machine, with a log of some chunks. `make opening` fills 2 GiB
-//! and says how long each start took.
+//! `make test-all` uses a log of a few chunks and checks counters, which are the same on any machine. `make opening`
+//! writes 2 GiB of log and reports how long each start took.
 
 use redoubt_conformance::{Server, metrics, pgbench, scratch_dir, unused_port};
 use std::path::Path;
@@ -10,13 +10,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 const CHUNK_MIB: u64 = 16;
-/// How often the log's length is looked at.
+/// How often the log's length is polled.
 const LOOK: Duration = Duration::from_millis(50);
-/// What everything that is updated all the time is asked for: the first query has to make these pages.
+/// A query over the constantly updated tables. As the first query after a start, it forces their pages to be
+/// reconstructed.
 const BUSY_TABLES: &str =
     "SELECT sum(bbalance) = (SELECT sum(tbalance) FROM pgbench_tellers) FROM pgbench_branches";
 
-/// A server whose log fills up without being made into images, and where it tells its counts.
+/// Starts a server whose log grows without being coalesced into page images. Returns it with its metrics port.
 fn start(dir: &Path, log_mib: u64) -> (Server, u16) {
     let metrics_port = unused_port();
     let settings = [
@@ -35,8 +36,8 @@ fn pgbench_on(server: &Server, arguments: &[&str]) -> Child {
     command.spawn().expect("pgbench starts")
 }
 
-/// Runs TPC-B until so many chunks of the log are in use, one more than before at least, and kills the server in the
-/// middle of it.
+/// Runs TPC-B until at least `chunks` log chunks are in use, and at least one more than before. Then kills the server
+/// under load.
 fn load_and_kill((server, metrics_port): (Server, u16), chunks: u64) {
     let in_use = || -> u64 {
         let [in_use] = metrics(metrics_port, ["redoubt_log_chunks"]).expect("the server counts");
@@ -46,7 +47,7 @@ fn load_and_kill((server, metrics_port): (Server, u16), chunks: u64) {
     let mut load = pgbench_on(&server, &["-n", "-M", "prepared", "-c", "8", "-T", "3600"]);
     while in_use() < enough {
         assert!(load.try_wait().expect("pgbench can be asked").is_none(), "pgbench gave up");
-        // Asking all the time would take the load's processor.
+        // Polling without a pause would take CPU time from the load.
         std::thread::park_timeout(LOOK);
     }
     server.kill();
@@ -58,7 +59,7 @@ fn the_log_is_not_replayed() {
     let full = std::env::var("REDOUBT_OPENING_MIB").ok();
     let log_mib = full.as_ref().map_or(14 * CHUNK_MIB, |mib| mib.parse().expect("a number of MiB"));
     let chunks = log_mib / CHUNK_MIB;
-    // Loading writes some 60 MiB of log for each; the rest is TPC-B's.
+    // Loading writes about 60 MiB of log per scale unit. TPC-B writes the rest.
     let scale = (log_mib / 128).to_string();
     let dir = scratch_dir("opening").join("data");
     let mut running = start(&dir, log_mib);
@@ -78,8 +79,8 @@ fn the_log_is_not_replayed() {
             in_use as u64 * CHUNK_MIB
         );
         assert!(in_use as u64 >= chunks, "the log was made into images");
-        // Each transaction has made a dozen records for pages that a start or the query reads. Seen: 1.1 records applied for
-        // each transaction, and 11.5 when pages that change all the time get no images before the log is full.
+        // Each transaction wrote about a dozen records for pages that startup or the query reads. Measured: 1.1 records
+        // are applied per transaction, and 11.5 if hot pages get no images until the log is full.
         let transactions: f64 =
             server.psql("SELECT count(*) FROM pgbench_history").parse().expect("a number");
         assert!(

@@ -1,4 +1,5 @@
-//! What `make package` makes of the binary under test is installed, started away from the checkout, and asked by psql.
+//! Packages the binary under test as `make package` does, installs it, starts it outside the repository, and queries it
+//! with psql.
 
 use redoubt_conformance::{Server, redoubt_binary, say_skipped, scratch_dir, unused_port};
 use std::fs;
@@ -12,14 +13,14 @@ static PACKAGES: LazyLock<PathBuf> = LazyLock::new(|| {
     out
 });
 
-/// Where the tarball is unpacked.
+/// The directory into which the tarball is unpacked.
 static PREFIX: LazyLock<PathBuf> = LazyLock::new(|| {
     let prefix = scratch_dir("prefix");
     run(Command::new("tar").current_dir(&prefix).args(["--strip-components=1", "-xf"]).arg(package("gz")));
     prefix
 });
 
-/// One test, because each test is a process and would build the packages again.
+/// This is a single test, because each test runs in its own process and would rebuild the packages.
 #[test]
 fn the_packages_install_and_serve() {
     the_tarball_has_the_version_licences_man_pages_and_completions();

@@ -1,11 +1,11 @@
-//! pgbench as its users run it: every load, protocol and number of clients without an error, balances that
-//! agree, and kills in the middle of it that lose nothing.
+//! Tests pgbench: every workload, protocol and client count runs without errors, the balances agree, and a kill under
+//! load loses nothing.
 
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use std::process::{Command, Stdio};
 
-/// The four tables' balances, which TPC-B keeps equal.
+/// A query for the balances of the four tables, which TPC-B keeps equal.
 const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
@@ -17,7 +17,7 @@ fn command(server: &Server, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs pgbench to its end, which must be a good one.
+/// Runs pgbench to completion, and asserts that it succeeds.
 fn run(server: &Server, arguments: &[&str]) -> String {
     let output = command(server, arguments).output().expect("pgbench starts");
     let (text, errors) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
@@ -80,13 +80,13 @@ fn concurrent_increments_through_a_semi_join_all_count() {
     }
 }
 
-/// Kills under TPC-B, with four clients beside it that note each row that was acknowledged.
+/// Kills the server under TPC-B, while four more clients record each row that was acknowledged.
 #[test]
 fn balances_agree_after_kill_9() {
     const ROUNDS: u64 = 20;
     const CLIENTS: u64 = 4;
     const BEFORE_KILL: u64 = 25;
-    /// Transactions of pgbench that were seen committed before the clients begin.
+    /// The number of pgbench transactions that must have committed before the other clients start.
     const LOAD_BEFORE_KILL: u64 = 50;
     let dir = scratch_dir("pgbench-kills").join("data");
     let server = Server::start(&dir);
@@ -103,7 +103,7 @@ fn balances_agree_after_kill_9() {
             .stderr(Stdio::null())
             .spawn()
             .expect("pgbench starts");
-        // The kill comes when pgbench is in the middle of its work, not while it connects.
+        // The kill must happen while pgbench is running transactions, not while it is connecting.
         while rows_of_history(&server) < history + LOAD_BEFORE_KILL {
             assert!(load.try_wait().expect("pgbench can be asked").is_none(), "pgbench gave up");
         }

@@ -1,4 +1,4 @@
-//! Many sessions within `redoubt.memory_limit`: their notifications, and the plans that they cache.
+//! Tests that many sessions fit within `redoubt.memory_limit`, including their notifications and cached plans.
 
 use redoubt_conformance::raw_client::{Message, RawClient, message};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
@@ -20,14 +20,14 @@ fn start(name: &str, limit_mb: usize) -> Server {
     Server::start_with(&scratch_dir(name).join("data"), unused_port(), &settings)
 }
 
-/// The first error's SQLSTATE, or else the last row's first value.
+/// Returns the SQLSTATE of the first error, or else the first value of the last row.
 fn outcome(answer: &[Message]) -> String {
     let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
     error.or_else(|| Some(String::from_utf8_lossy(row?.values()[0]?).into())).unwrap_or_default()
 }
 
-/// The most that the server has had, without pages of files.
+/// Returns the server's peak resident memory, excluding file-backed pages.
 fn peak_mb(server: &Server) -> usize {
     let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
     let kb = |field: &str| {
@@ -46,7 +46,7 @@ fn parse(name: &str, text: &str) -> Vec<u8> {
     message(b'P', format!("{name}\0{text}\0\0\0").as_bytes())
 }
 
-/// Bind with the one parameter `1`, and Execute.
+/// Builds a Bind message with the single parameter `1`, followed by Execute.
 fn execute(name: &str) -> Vec<u8> {
     let bind = format!("\0{name}\0\0\0\0\x01\0\0\0\x011\0\0");
     [message(b'B', bind.as_bytes()), message(b'E', b"\0\0\0\0\0")].concat()
@@ -57,7 +57,7 @@ fn sync(client: &mut RawClient, messages: &[u8]) -> Vec<Message> {
     client.until_ready()
 }
 
-/// A session that has prepared and run so many joins. The one named `s7` returns 7.
+/// Opens a session that has prepared and run the given number of join statements. The one named `s7` returns 7.
 fn pooled_session(server: &Server, statements: usize) -> RawClient {
     let (mut client, mut messages) = (RawClient::session(server.port), Vec::new());
     for number in 0..statements {
@@ -92,7 +92,7 @@ fn five_hundred_sessions_with_250_statements_each_fit_400_mb() {
     check_pool("large_pool", 400, 500, 250);
 }
 
-/// A session whose role can call `counted()` only because another role has planned its query.
+/// Opens a session whose role can call `counted()` only because its query was planned under another role.
 fn session_without_usage(server: &Server) -> RawClient {
     server.psql(
         "CREATE ROLE guest; CREATE SCHEMA closed CREATE TABLE t (a int); GRANT SELECT ON closed.t TO guest;
@@ -118,7 +118,7 @@ fn idle_sessions_evict_before_a_statement_fails() {
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
     let mut guest = session_without_usage(&server);
     in_transaction.query("BEGIN ISOLATION LEVEL REPEATABLE READ; DECLARE c CURSOR FOR SELECT 5");
-    // Its portal is bound before the eviction, and run after it.
+    // This session's portal is bound before the eviction, and executed after it.
     let s8 = execute("s8");
     let (bind, run) = s8.split_at(s8.len() - 10);
     sync(&mut in_transaction, bind);
@@ -140,7 +140,7 @@ fn idle_sessions_evict_before_a_statement_fails() {
     assert_eq!(outcome(&caller.query("SELECT f()")), "1");
 }
 
-/// Each line is a message of its own. One that fails ends with its SQLSTATE.
+/// Each line is sent as a separate message. A line that must fail ends with the expected SQLSTATE.
 const STEPS: &str = "
     CREATE SCHEMA s; CREATE TABLE s.t (a int PRIMARY KEY, b text); INSERT INTO s.t VALUES (1, 'one'), (2, 'two')
     CREATE TABLE u AS SELECT 1 AS a; CREATE TABLE s.u AS SELECT 2 AS a; GRANT SELECT ON s.t, u TO plain
@@ -189,7 +189,7 @@ fn a_client_cannot_tell_that_its_statements_were_evicted() {
         server.psql(&format!("CREATE DATABASE {database}"));
         RawClient::session_in(server.port, database)
     });
-    // Row descriptions have the OIDs of tables.
+    // Skip row descriptions, which contain table OIDs.
     let shown = |answer: Vec<Message>| {
         let messages = answer.iter().filter(|message| message.kind != b'T');
         Vec::from_iter(
@@ -257,7 +257,7 @@ fn a_notification_is_stored_once_for_all_listeners() {
         "SELECT count(pg_notify(CASE g % 2 WHEN 0 THEN 'even' ELSE 'odd' END, repeat(' ', 3996) || g))
          FROM generate_series(1, {COUNT}) g"
     ));
-    // 8 MB of 256, whatever the memory limit is.
+    // This uses 8 MB of the queue's 256 MB, regardless of the memory limit.
     assert_eq!(server.psql(usage), "t");
     for (number, listener) in listeners.iter_mut().enumerate() {
         let mut received = match number % 2 {

@@ -1,4 +1,4 @@
-//! A cluster has a version of PostgreSQL, and `redoubt upgrade-postgres` changes it.
+//! Tests a cluster's PostgreSQL major version, and changing it with `redoubt upgrade-postgres`.
 
 use crate::upgrade::{fixture, unpack};
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
@@ -16,7 +16,7 @@ fn command(dir: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// What a command prints that must succeed.
+/// Runs a command that must succeed, and returns its output.
 fn output(command: &mut Command) -> String {
     let output = command.output().expect("it starts");
     let [out, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
@@ -149,7 +149,7 @@ fn older_formats_are_upgraded_whole_also_when_killed() {
     for (name, mode) in [("format-2-embedded", &[][..]), ("format-3-processes", &["--processes"])] {
         let expected = Server::start_with(&unpack(name), unused_port(), mode).psql(CONTENT);
         let (dir, mut life) = (unpack(name), Duration::from_millis(40));
-        // Each attempt lives longer, until one ends by itself.
+        // Each attempt is killed later than the previous one, until one finishes.
         loop {
             let mut attempt = command(&dir, UPGRADE).stdout(Stdio::null()).spawn().expect("it starts");
             std::thread::park_timeout(life);

@@ -1,5 +1,5 @@
-//! A node whose directory was deleted, while two others lag: it returns under new segments' names, counts once they are
-//! complete, and nothing is lost.
+//! Tests a node whose directory is deleted while two others lag. It rejoins with new segment IDs, counts towards the
+//! quorum once those segments are complete, and no data is lost.
 
 use redoubt_conformance::members::{Member, groups, is_complete, kill_9, segment_numbers, signal, status};
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const BALANCES: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), \
      (SELECT sum(tbalance) FROM pgbench_tellers), (SELECT sum(bbalance) FROM pgbench_branches), \
      (SELECT coalesce(sum(delta), 0) FROM pgbench_history)";
-/// Several groups, and logs that are soon made into images.
+/// Arguments for several protection groups, and for small logs that are soon coalesced into page images.
 const SMALL: [&str; 8] = [
     "--processes",
     "-crestart_after_crash=off",
@@ -23,9 +23,9 @@ const SMALL: [&str; 8] = [
     "-c",
     "redoubt.log_lazy_size=16MB",
 ];
-/// Acknowledged transactions of the noting clients in each part of the test.
+/// The number of transactions that the write clients must have acknowledged in each phase of the test.
 const AT_LEAST: u64 = 100;
-/// How long anything may take that must happen.
+/// The timeout for anything that must eventually happen.
 const LIMIT: Duration = Duration::from_secs(180);
 
 fn load(server: &Server, arguments: &[&str]) -> Command {
@@ -59,12 +59,12 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
     let before = segment_numbers(&status(&dir), 6);
     assert!(before.len() > 1, "there are several groups");
 
-    // Two of six fall behind: what is acknowledged from here on is on the other four.
+    // Two of the six nodes fall behind, so writes acknowledged from now on exist only on the other four.
     signal(&dir, "node-3", "-STOP");
     signal(&dir, "node-5", "-STOP");
     let seen = clients.acknowledged();
     clients.wait_for(seen + AT_LEAST, &server);
-    // One of the four loses everything. What is left of a write quorum are three.
+    // One of those four loses its data, which leaves three nodes of the write quorum.
     kill_9(&dir, "node-6");
     std::fs::remove_dir_all(dir.join("node-6")).expect("it is there");
     let back = Member::start(
@@ -93,7 +93,7 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
         assert!(group["membership_epoch"].as_u64() > Some(1), "{group}");
     }
 
-    // Zone a goes: four of six are left, and the new segments are among them.
+    // Zone a is lost. Four of the six nodes remain, including the one with the new segments.
     kill_9(&dir, "node-1");
     kill_9(&dir, "node-2");
     let seen = clients.acknowledged();
@@ -110,7 +110,7 @@ fn a_node_whose_directory_was_deleted_while_two_lag() {
     };
     check_balances("after zone a was lost");
 
-    // Another writer has to recover the volume from these four.
+    // A new writer must recover the volume from these four nodes.
     kill_9(&dir, "writer");
     let port = server.port.to_string();
     let writer = Member::start(&dir, &["--writer", "-p", &port]);

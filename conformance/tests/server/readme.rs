@@ -1,4 +1,4 @@
-//! The README's two commands are what it says they are. `make test` is what runs this; `make run` is run here.
+//! Tests that the README's two commands work as described. `make test` runs this test, which in turn runs `make run`.
 
 use redoubt_conformance::{scratch_dir, unused_port};
 use std::fs;
@@ -11,7 +11,7 @@ fn root() -> PathBuf {
     redoubt_conformance::project_path("")
 }
 
-/// The commands of the README's first block of code, without their comments.
+/// Returns the commands in the README's first code block, without their comments.
 fn commands() -> Vec<String> {
     let text = fs::read_to_string(root().join("README.md")).expect("there is a README");
     let block = text.split("```").nth(1).expect("the README begins with a block of code");
@@ -19,12 +19,12 @@ fn commands() -> Vec<String> {
     commands.filter(|command| !command.is_empty()).map(str::to_string).collect()
 }
 
-/// `make run`, on a port and a directory of its own. It builds first, if there is anything to build.
+/// A `make run` process with its own port and data directory. It builds first, if necessary.
 struct MakeRun {
     make: Child,
-    /// What it goes on to say; who closes it ends what writes there.
+    /// The rest of its output. The pipe stays open, because closing it would kill a process that writes to it.
     _output: BufReader<ChildStdout>,
-    /// The line to paste that it has printed.
+    /// The psql command line that it printed.
     psql: String,
 }
 
@@ -33,13 +33,14 @@ impl MakeRun {
         let mut words = command.split(' ');
         let mut make = Command::new(words.next().expect("a command has a name"));
         make.args(words).arg(format!("PORT={port}")).arg(format!("DATA={}", data.display()));
-        // The profile that is built already.
+        // Use the profile that is already built.
         let test = std::env::current_exe().expect("the test has a path");
         make.args(test.parent().is_some_and(|dir| dir.ends_with("debug/deps")).then_some("PROFILE=dev"));
         make.current_dir(root()).stdin(Stdio::null()).stdout(Stdio::piped());
-        // As a shell does, so that an interrupt reaches all of it and not the test.
+        // Use a separate process group, as a shell does, so that an interrupt reaches all of make's processes but not
+        // the test.
         make.process_group(0);
-        // What cargo tells this test is not meant for the cargo that make calls.
+        // The variables that cargo sets for this test must not reach the cargo that make runs.
         std::env::vars_os()
             .filter(|(name, _)| name.to_string_lossy().starts_with("CARGO_") && name != "CARGO_TARGET_DIR")
             .for_each(|(name, _)| {
@@ -52,7 +53,7 @@ impl MakeRun {
         MakeRun { make, _output: output, psql: psql.expect("it prints the line to paste") }
     }
 
-    /// Runs the printed line with one statement, as soon as the server answers.
+    /// Runs one statement through the printed psql command, as soon as the server accepts connections.
     fn ask(&mut self, statement: &str) -> String {
         loop {
             let line = format!("{} -XAtqc \"$1\"", self.psql);
@@ -69,7 +70,7 @@ impl MakeRun {
         }
     }
 
-    /// Ctrl-C: the terminal tells everybody in the foreground.
+    /// Simulates Ctrl-C by sending SIGINT to the whole process group.
     fn interrupt(mut self) {
         let group = format!("-{}", self.make.id());
         let sent = Command::new("kill").args(["-INT", "--", &group]).status().expect("kill runs");

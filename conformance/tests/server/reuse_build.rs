@@ -1,4 +1,4 @@
-//! `tools/reuse-build` spares a fresh clone the compiling, and never leaves a stale program.
+//! Tests that `tools/reuse-build` avoids recompiling in a fresh clone, and never leaves a stale binary.
 
 use redoubt_conformance::{project_path, scratch_dir};
 use std::process::Command;
@@ -21,7 +21,7 @@ fn only_what_has_changed_is_compiled() {
     );
     check("cp -r a b; b/tools/reuse-build cargo run", (false, "old"));
     check("sed -i s/old/new/ b/src/main.rs; b/tools/reuse-build cargo run", (true, "new"));
-    // Cargo alone would take this older file for built.
+    // Cargo on its own would treat this older file as already built.
     check("a/tools/reuse-build cargo run", (true, "old"));
     check("cd a; sed -i s/old/other/ src/main.rs; cargo run", (true, "other"));
     check("sed -i s/other/old/ a/src/main.rs; a/tools/reuse-build cargo run", (true, "old"));

@@ -1,4 +1,4 @@
-//! Work on cold pages waits for storage a few times, not once for each page, and sends few bytes.
+//! Tests that work on uncached pages needs only a few round trips to storage, not one per page, and sends few bytes.
 
 use redoubt_conformance::members::Member;
 use redoubt_conformance::zones::{Network, host};
@@ -7,7 +7,7 @@ use serde::Deserialize;
 use std::path::Path;
 use std::process::Command;
 
-/// Sparse pages make few rows enough.
+/// The pages are filled sparsely, so that a few rows produce many pages.
 const SCHEMA: &str = "
     CREATE EXTENSION vector;
     CREATE EXTENSION amcheck;
@@ -39,19 +39,20 @@ struct Ceilings {
     bytes_between_members: Bytes,
 }
 
-/// A statement, and the most round trips that it may take on a server that has just started, catalogs included.
+/// A statement, and the maximum number of round trips that it may take on a newly started server, including catalog
+/// reads.
 #[derive(Deserialize)]
 struct ColdJob {
     sql: String,
     ceiling: u32,
 }
 
-/// Of all packets, with their headers.
+/// Network traffic in bytes, over all packets and including their headers.
 #[derive(Debug, Deserialize)]
 struct Bytes {
-    /// For a page of pgbench's tables.
+    /// Bytes per cache miss on a page of pgbench's tables.
     miss: f64,
-    /// For a commit of one short row.
+    /// Bytes per commit of one short row.
     commit: f64,
 }
 
@@ -113,7 +114,8 @@ fn misses_and_commits_send_few_bytes() {
     assert!(bytes.miss <= most.miss && bytes.commit <= most.commit, "{bytes:?} is more than {most:?}");
 }
 
-/// The least of some rounds each: on a busy machine, packets are repeated and reads are hedged.
+/// Measures the bytes per miss and per commit. Takes the minimum of several rounds, because on a busy machine packets
+/// are retransmitted and reads are hedged.
 fn count_bytes(network: &Network) -> Bytes {
     const COMMITS: u32 = 100;
     let dir = scratch_dir("bytes").join("data");

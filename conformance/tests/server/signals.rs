@@ -1,4 +1,4 @@
-//! Signals that reach a process while it starts.
+//! Tests signals that arrive during startup.
 
 use redoubt_conformance::{Server, members, scratch_dir, unused_ports};
 use std::fs;
@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-/// A server whose first start waits when it has read its settings and filled its directory.
+/// A server whose first start is paused after it has read its settings and populated its directory.
 struct Starting {
     child: Child,
     dir: PathBuf,
     port: u16,
-    /// The start goes on when this file is removed.
+    /// Startup continues when this file is removed.
     waiting: PathBuf,
 }
 
@@ -40,7 +40,7 @@ impl Starting {
     fn wait_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
         let begun = Instant::now();
         while !is_so(self) {
-            // It may have got there just before it ended.
+            // The condition may have become true just before the process exited.
             let may_get_there = self.child.try_wait().expect("a child").is_none() || is_so(self);
             assert!(
                 may_get_there && begun.elapsed() < Duration::from_secs(120),
@@ -85,7 +85,7 @@ fn a_reload_during_the_start_takes_effect_afterwards() {
     }
 }
 
-/// After SIGHUP from a terminal that has closed, every write to the log fails.
+/// Every write to the log fails after a SIGHUP from a closed terminal.
 #[test]
 fn a_server_runs_although_its_log_cannot_be_written() {
     let mut server = Starting::with_log(&[], "/dev/full");

@@ -1,4 +1,4 @@
-//! A transaction that is larger than the nodes' log commits, although nobody else does anything.
+//! Tests that a transaction larger than the nodes' log can commit while no other session is active.
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::sync::mpsc;
@@ -14,7 +14,7 @@ fn a_lone_commit_does_not_wait_for_the_read_floor() {
     ];
     let arguments: Vec<_> = settings.iter().flat_map(|setting| ["-c", setting]).collect();
     let server = Server::start_with(&scratch_dir("small-log").join("data"), unused_port(), &arguments);
-    // Nothing that can be packed.
+    // The data is incompressible.
     server.psql(
         "CREATE TABLE t AS SELECT string_agg(sha512(n::text::bytea), '') FROM generate_series(1, 32000) n",
     );

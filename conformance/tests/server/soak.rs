@@ -1,8 +1,8 @@
-//! TPC-B for a long time: memory stays below `shared_buffers` and a stated bound, and the directory stops growing but for
-//! the rows that are added.
+//! Soak test with TPC-B: memory stays below `shared_buffers` plus a fixed allowance, and the data directory stops
+//! growing except for the added rows.
 //!
-//! In `make test-all` so many transactions that a small log goes round twice. `make soak` runs thirty minutes at scale 10 with
-//! the settings that a user has.
+//! `make test-all` runs enough transactions for a small log to wrap around twice. `make soak` runs for thirty minutes
+//! at scale 10 with ordinary user settings.
 
 use redoubt_conformance::{Server, metrics, pgbench, scratch_dir, unused_port};
 use std::fs;
@@ -11,23 +11,25 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-/// What the server may use beyond `shared_buffers`: six nodes' page caches and log indexes, plans, sessions.
+/// The memory that the server may use in addition to `shared_buffers`, for six nodes' page caches and log indexes,
+/// plans and sessions.
 const BEYOND_SHARED_BUFFERS: u64 = 256 << 20;
-/// Every record is there once for each node, every page once for each zone.
+/// Every log record is stored once per node, and every page once per zone.
 const COPIES: u64 = 6;
 const PAGE_COPIES: u64 = 3;
-/// How often it is looked, within the run.
+/// The number of samples taken during the run.
 const LOOKS: u64 = 12;
-/// A size is the least of so many looks in a row.
+/// The directory size is taken as the minimum of this many consecutive samples.
 const LOOKS_PER_SIZE: usize = 3;
 const CLIENTS: u64 = 8;
-/// Transactions between two looks when no time is given. A page store is at its size once it has replaced the images
-/// of all accounts in one switch, after some 80,000: that must lie well within the first half.
+/// The number of transactions between two samples when no duration is given. A page store reaches its final size once
+/// it has replaced the images of all accounts in one superblock commit, after about 80,000 transactions. That must
+/// happen well within the first half of the run.
 const TRANSACTIONS: u64 = 16_000;
 
-/// How it is run: for how long, over how much.
+/// The duration, data size and settings of a run.
 struct Plan {
-    /// pgbench's arguments that say when it ends, between two looks.
+    /// The pgbench arguments that limit its run between two samples.
     until: [String; 2],
     scale: &'static str,
     shared_buffers_bytes: u64,
@@ -57,7 +59,7 @@ impl Plan {
                     "redoubt.log_size=128MB",
                     "-c",
                     "redoubt.log_lazy_size=16MB",
-                    // As in a long run, both halves have their vacuums.
+                    // Make vacuums happen in both halves of the run, as they do in a long run.
                     "-c",
                     "autovacuum_naptime=2s",
                 ],
@@ -67,14 +69,14 @@ impl Plan {
     }
 }
 
-/// What was seen at one time.
+/// Measurements taken at one point in time.
 struct Look {
     transactions: u64,
     memory_bytes: u64,
     directory_bytes: u64,
-    /// Of the directory, the nodes' log: as much as a busy time has needed, up to its limit.
+    /// The part of the directory used by the nodes' log. It grows to what the peak load needed, up to its limit.
     log_bytes: u64,
-    /// Of the tables, what only grows: one row for every transaction.
+    /// The size of `pgbench_history`, which grows by one row per transaction.
     history_bytes: u64,
 }
 
@@ -92,7 +94,7 @@ impl Look {
         }
     }
 
-    /// What the directory holds besides the log and the rows that were added.
+    /// Returns the directory's size, excluding the log and the added rows.
     fn settled_bytes(&self) -> u64 {
         self.directory_bytes.saturating_sub(self.log_bytes + PAGE_COPIES * self.history_bytes)
     }
@@ -104,9 +106,9 @@ fn resident_bytes(pid: u32) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") * 1024
 }
 
-/// What the files of a directory take on the disk, however long they say they are.
+/// Returns the disk space allocated to a directory's files, as opposed to their apparent size.
 fn bytes_on_disk(path: &Path) -> u64 {
-    // Files come and go while the server runs.
+    // Files are created and deleted while the server runs.
     let Ok(metadata) = fs::symlink_metadata(path) else { return 0 };
     if !metadata.is_dir() {
         return metadata.blocks() * 512;
@@ -122,7 +124,7 @@ fn load(server: &Server, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs pgbench up to the next look; it must end well.
+/// Runs pgbench until the next sample is due, and asserts that it succeeds.
 fn run(server: &Server, until: &[String; 2]) {
     let clients = CLIENTS.to_string();
     let arguments = ["-n", "-M", "prepared", "-c", &clients, &until[0], &until[1]];
@@ -163,13 +165,14 @@ fn memory_and_directory_level_off() {
     let bound = plan.shared_buffers_bytes + BEYOND_SHARED_BUFFERS;
     let most = looks.iter().map(|look| look.memory_bytes).max().expect("there were looks");
     assert!(most <= bound, "{} MiB of memory, more than {}", mib(most), mib(bound));
-    // Unless the log has gone round, what the directory holds says nothing of space that is used again.
+    // The directory's size shows whether space is reused only if the log has wrapped around.
     let [redo_bytes] = metrics(metrics_port, ["redoubt_redo_bytes_total"]).expect("the server counts");
     let written = redo_bytes as u64 * COPIES;
     assert!(written > 2 * plan.log_bytes, "only {} MiB of log were written", mib(written));
     let log = looks.iter().map(|look| look.log_bytes).max().expect("there were looks");
     assert!(log > 0 && log <= plan.log_bytes, "{} MiB of log, more than {}", mib(log), mib(plan.log_bytes));
-    // Page files swell until the cleaner has swept them, whenever that is. A leak raises the size that they return to.
+    // Page files grow until the cleaner compacts them, which happens at unpredictable times. A leak raises the size
+    // that they shrink back to.
     let [half, end] = [LOOKS / 2, LOOKS - 1].map(|last| {
         looks[..=last as usize]
             .iter()

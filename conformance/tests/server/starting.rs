@@ -1,4 +1,4 @@
-//! Starting what cannot be started: one clear line, a non-zero exit, nothing touched.
+//! Tests starts that must fail: each prints one clear line, exits with a non-zero code, and changes nothing.
 
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
 use std::fs;
@@ -26,7 +26,7 @@ fn a_start_leaves_alone_what_another_is_making() {
     let dir = scratch_dir("making").join("data");
     let server = Server::start_with(&dir, unused_port(), &["--copies=1"]);
     server.psql("CREATE TABLE t AS SELECT 1");
-    // So it looks until the first start has made its catalogs.
+    // This is how the directory looks until the first start has created the catalogs.
     let (finished, unfinished) = (dir.join("REDOUBT_VERSION"), dir.join("REDOUBT_UNFINISHED"));
     fs::rename(&finished, &unfinished).expect("renamed");
     for arguments in [&[][..], &["--processes"]] {
@@ -77,7 +77,7 @@ fn another_format_version_is_refused() {
     assert_eq!(fs::read_to_string(&file).expect("readable"), "999\n");
 }
 
-/// What `redoubt start -C` prints.
+/// Returns the value of a setting, as printed by `redoubt start -C`.
 fn setting(dir: &Path, name: &str, more: &[&str]) -> String {
     let mut redoubt = Command::new(redoubt_binary());
     let output = redoubt.arg("start").arg("-D").arg(dir).args(["-C", name]).args(more).output();
@@ -91,7 +91,7 @@ fn settings_are_told_without_a_start() {
     let dir = scratch_dir("told").join("data");
     assert_eq!(setting(&dir, "shared_buffers", &["-c", "shared_buffers=1GB"]), "131072");
     assert_eq!(setting(&dir, "timezone", &[]), "GMT");
-    // In pages: a quarter of the machine's memory, or of what a container may have of it.
+    // The default, in pages, is a quarter of the machine's memory or of the container's limit.
     let pages: u64 = setting(&dir, "shared_buffers", &[]).parse().expect("a number");
     let memory = fs::read_to_string("/proc/meminfo").expect("Linux tells its memory");
     let total_kib =
@@ -109,7 +109,7 @@ fn an_unusable_setting_is_refused() {
         Server::start_that_fails(&dir, unused_port(), &["-c", "nonsense=1"]),
         "unrecognized configuration parameter \"nonsense\"",
     );
-    // Where the file lies is told, not chosen.
+    // `hba_file` is read-only: it only reports the file's location.
     check(
         Server::start_that_fails(&dir, unused_port(), &["-c", "hba_file=/elsewhere"]),
         "parameter \"hba_file\" cannot be changed",

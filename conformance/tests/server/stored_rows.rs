@@ -1,9 +1,10 @@
-//! Rows that are held for later take `work_mem` and a temporary file, which goes when its holder does.
+//! Tests statements that buffer rows for later: they use `work_mem` and then a temporary file, which is released with
+//! the buffer.
 
 use redoubt_conformance::raw_client::{Message, RawClient, message};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
-/// `$rows` stands for the number of rows, of 2 kB each.
+/// `$rows` is a placeholder for the number of rows, which are 2 kB each.
 const SCHEMA: &str = "
     CREATE VIEW v AS SELECT g, repeat('x', 2000) || g AS w FROM generate_series(1, $rows) g;
     CREATE TABLE t (g int, w text);
@@ -21,7 +22,7 @@ const SCHEMA: &str = "
         AS 'BEGIN PERFORM set_config(''test.count'', count(*)::text, false) FROM added; RETURN NULL; END';
     CREATE TRIGGER counts AFTER INSERT ON watched REFERENCING NEW TABLE added EXECUTE FUNCTION counts()";
 
-/// Each stores all rows of `v`, and its last row begins with their number.
+/// Statements that buffer all rows of `v`. The last row of each result begins with the row count.
 const HOLDERS: &[&str] = &[
     "SELECT count(*) FROM by_query()",
     "SELECT count(*) FROM by_next()",
@@ -46,7 +47,7 @@ fn start(rows: u32, settings: &[&str]) -> Server {
     server
 }
 
-/// The first error's SQLSTATE, or else the last row's first value.
+/// Returns the SQLSTATE of the first error, or else the first value of the last row.
 fn outcome(answer: &[Message]) -> String {
     let error = answer.iter().find(|message| message.kind == b'E').and_then(|error| error.field(b'C'));
     let row = answer.iter().rfind(|message| message.kind == b'D');
@@ -151,7 +152,7 @@ fn a_slot_returns_a_transaction_that_is_larger_than_work_mem() {
     assert_eq!(outcome(&session.query(&format!("SET LOCAL temp_file_limit = '1MB'; {changes}"))), "53400");
     let peek = "SELECT count(*) FROM (SELECT pg_logical_slot_peek_changes('s', NULL, NULL)) s";
     assert_eq!(outcome(&session.query(peek)), "8002");
-    // A subquery may be scanned again, and the limit has no room for a second copy.
+    // A subquery may be rescanned, and the limit is too small for a second copy of the rows.
     let nested = format!("SET LOCAL temp_file_limit = '24MB'; SELECT ({changes})");
     assert_eq!(outcome(&session.query(&nested)), "8000");
     assert_peak_below(&mut session, 8, changes);

@@ -1,5 +1,4 @@
-//! A row survives: `kill -9` under load, again and again, loses nothing that was acknowledged and
-//! shows nothing that was not whole.
+//! Tests that repeated `kill -9` under load loses no acknowledged transaction, and exposes no partial one.
 
 use redoubt_conformance::members::kill_9;
 use redoubt_conformance::noting::{NOTED_TABLE, NotingClients, check_noted};
@@ -8,10 +7,11 @@ use std::process::Command;
 
 const CLIENTS: u64 = 4;
 const ROUNDS: u64 = 10;
-/// Acknowledged transactions per client before the server is killed.
+/// The number of acknowledged transactions per client before the server is killed.
 const BEFORE_KILL: u64 = 40;
 
-/// Kills a cluster under load, which has another number of shards at every start and its rows in several groups.
+/// Repeatedly kills a cluster under load. Its rows span several protection groups, and each start uses a different
+/// number of shards.
 fn survive(name: &str, mode: &[&str], rounds: u64) {
     let dir = scratch_dir(name).join("data");
     let start = |more: &[&str]| Server::start_with(&dir, unused_port(), &[mode, more].concat());
@@ -48,10 +48,10 @@ fn survive(name: &str, mode: &[&str], rounds: u64) {
     }
 }
 
-/// `kill -9` of every process. The nodes go first, so that they are in the middle of their work.
+/// Sends `kill -9` to every process. The nodes are killed first, so that they are in the middle of their work.
 fn kill(server: Server) {
     if server.dir.join("writer").exists() {
-        // Their owner would stop the others in good order if it saw one end too early.
+        // Pause the supervisor, which would shut the other processes down cleanly if it saw one exit.
         assert!(
             Command::new("kill")
                 .args(["-STOP", &server.pid().to_string()])

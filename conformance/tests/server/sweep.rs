@@ -1,7 +1,9 @@
-//! Every function in `pg_proc`, with every extension created, gets arguments that are long, deep, of many parts or large
-//! counts. It has to end, be refused or stop at a cancel, stay within the memory limit, and leave nothing behind.
+//! Calls every function in `pg_proc`, with all extensions installed, on arguments that are long, deeply nested, made of
+//! many parts or large counts. Each call must finish, fail or stop when cancelled. It must also stay within the memory
+//! limit and leak nothing.
 //!
-//! `conformance/sweep` has the arguments and makes the statements. `SWEEP_ONLY` is a regular expression over functions' names.
+//! `conformance/sweep` defines the arguments and generates the statements. `SWEEP_ONLY` is a regular expression that
+//! selects functions by name.
 
 mod reference;
 pub mod subject;
@@ -14,11 +16,13 @@ use std::path::Path;
 use std::time::Duration;
 use subject::{Run, SETTINGS, Subject};
 
-/// The parts of a large argument: n, 10 n, at which it takes about 2 MB, and 40 n.
+/// The numbers of parts in a large argument: n, 10 n (about 2 MB) and 40 n.
 const SIZES: [u32; 3] = [10_000, 100_000, 400_000];
-/// The processor times after which a statement is cancelled, in a run for each. A later phase may ignore what the first heeds.
+/// The CPU times after which a statement is cancelled, each in a separate run. A function's later phase may ignore a
+/// cancel even if its first phase does not.
 const CANCELS: [Duration; 2] = [Duration::from_millis(150), Duration::from_millis(1200)];
-/// What grows by this much at 10 n runs at 40 n too. There it fails if it takes eight times its arguments without a check.
+/// A statement whose memory grows by this much at 10 n is also run at 40 n. At that size it fails if it allocates eight
+/// times the size of its arguments without a memory check.
 const LARGE_GROWTH_KB: u64 = 14 << 10;
 
 #[test]
@@ -31,7 +35,8 @@ fn a_slice_of_the_functions() {
     sweep("", 293, None);
 }
 
-/// Calls every `stride`th of the functions whose names match. With a reference, it lists what is quick only there.
+/// Calls every `stride`th function whose name matches. Given a reference server, also lists the calls that are slow
+/// here but fast there.
 fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     let dir = scratch_dir("sweep").join("data");
     let cases = prepare(&dir, pattern, stride);
@@ -48,7 +53,7 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
         }
         let outcome = match stride {
             1 => run_at_all_sizes(&mut subject, &statement),
-            // The further runs take minutes even for a slice.
+            // The additional runs would take minutes even for a sample of the functions.
             _ => run_once(&mut subject, &statement, SIZES[1], CANCELS[0]),
         };
         match outcome {
@@ -70,7 +75,7 @@ fn sweep(pattern: &str, stride: u32, mut reference: Option<Reference>) {
     assert!(faults.is_empty(), "{} functions fail: {faults:?}", faults.len());
 }
 
-/// Returns the longest run at 10 n.
+/// Runs a statement at each size that applies, and returns the longest run at 10 n.
 fn run_at_all_sizes(subject: &mut Subject, statement: &str) -> Result<Run, String> {
     let mut run = |size, cancel_after| run_once(subject, statement, size, cancel_after);
     let mut longest = run(SIZES[1], CANCELS[0])?;
@@ -78,7 +83,7 @@ fn run_at_all_sizes(subject: &mut Subject, statement: &str) -> Result<Run, Strin
         longest = run(SIZES[1], CANCELS[1])?;
     }
     if statement.contains(":n)") {
-        // With less input it gets to the phases that the cancel or the limit cut off.
+        // With a smaller input, the function reaches the phases that the cancel or the memory limit cut off.
         if longest.is_cancelled || longest.is_out_of_memory {
             run(SIZES[0], CANCELS[0])?;
         }
@@ -103,7 +108,7 @@ fn at_size(statement: &str, size: u32) -> String {
     statement.replace(":n)", &format!("{size})"))
 }
 
-/// Makes the arguments, and returns functions with their statements.
+/// Creates the arguments, and returns pairs of a function and a statement that calls it.
 fn prepare(dir: &Path, pattern: &str, stride: u32) -> Vec<(String, String)> {
     let server = Server::start_with(dir, unused_port(), &SETTINGS);
     for script in ["objects.sql", "arguments.sql", "statements.sql"] {

@@ -1,4 +1,4 @@
-//! What containers and units limit: tasks and memory.
+//! Tests the resources that containers and systemd units limit: tasks (threads and processes) and memory.
 
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, metrics, redoubt_binary, say_skipped, scratch_dir, unused_port};
@@ -14,7 +14,7 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
     fs::hard_link(redoubt_binary(), &binary)
         .or_else(|_| fs::copy(redoubt_binary(), &binary).map(drop))
         .expect("copied");
-    // The limit does not bind root.
+    // The limit does not apply to root.
     let user = Some(rustix::process::getuid().as_raw()).filter(|own| *own > 0).unwrap_or(65534);
     std::os::unix::fs::chown(&home, Some(user), None).expect("given away");
     let (mut command, address) =
@@ -25,7 +25,7 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
         .current_dir(&home);
     let server = Server::start_by(command, &dir, port);
     server.psql("CREATE TABLE t (i int)");
-    // More than it can have threads for.
+    // Use more sessions than the server will have threads for.
     let crowd = fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs").count().min(90);
     let limited =
         Command::new("prlimit").args(["--nproc=1", &format!("--pid={}", server.pid())]).uid(user).status();
@@ -46,7 +46,8 @@ fn a_limit_on_threads_fails_statements_and_not_the_server() {
     assert!(!codes.is_empty() && codes.iter().all(|code| code == "53000"), "{codes:?}");
     assert!(waiters.iter_mut().all(|waiter| waiter.query("TABLE t")[0].kind == b'T'));
 
-    // A statement that waits for its client keeps a thread too. One is added until there is none for the holder.
+    // A statement that waits for its client also occupies a thread. Add such statements until no thread is left for the
+    // lock holder.
     let mut copying = waiters.iter_mut();
     while holder.query("SELECT FROM pg_stat_activity WHERE query ~ '^COPY' AND state = 'idle'")[1].kind
         != b'D'
@@ -68,7 +69,7 @@ fn process_1_leaves_no_zombies_and_passes_signals_on() {
         return say_skipped("a server as process 1", "no namespace for processes can be made");
     }
     let (dir, port, mut command) = (scratch_dir("init").join("data"), unused_port(), unshare());
-    // It inherits a child that ends during its start.
+    // The server inherits a child process that exits during startup.
     command.arg(r#"until [ -e "$3" ]; do sleep 0.1; done & exec "$0" "$@""#).arg(redoubt_binary());
     command.args(Server::command(&dir, port, &["--copies=1"]).get_args());
     let server = Server::start_by(command, &dir, port);
@@ -83,7 +84,7 @@ fn process_1_leaves_no_zombies_and_passes_signals_on() {
     assert!(Server::log(&dir).contains("stopping"));
 }
 
-/// Each with its line of `/proc/PID/stat`.
+/// Returns the children of a process, each with its line from `/proc/PID/stat`.
 fn children(parent: u32) -> Vec<(u32, String)> {
     let child = |entry: fs::DirEntry| {
         let (pid, stat) =

@@ -1,4 +1,5 @@
-//! TLS after the handshake, against OpenSSL, Go and Java: with Redoubt's record layer, and with that of rustls.
+//! Tests TLS after the handshake against OpenSSL, Go and Java clients, with both Redoubt's record layer and that of
+//! rustls.
 
 use crate::authentication::make_certificate;
 use redoubt_conformance::raw_client::{message, packet, startup};
@@ -26,8 +27,8 @@ fn use_rustls(server: &Server) {
     assert_eq!(server.psql("SHOW redoubt.movable_tls"), "off");
 }
 
-/// What `openssl s_client` prints until the connection ends: the server's data, and a line for each message of TLS.
-/// Its input stays open, so that it does not close the connection itself.
+/// Returns the output of `openssl s_client` until the connection ends: the server's data, and a line for each TLS
+/// message. The client's stdin stays open, so that it does not close the connection itself.
 fn transcript(server: &Server, options: &str, input: &[u8]) -> String {
     let words =
         format!("s_client -starttls postgres -connect 127.0.0.1:{} -msg -quiet {options}", server.port);
@@ -72,7 +73,7 @@ fn check_with_openssl(server: &Server) {
             assert_last_alert(&printed, "warning close_notify");
         }
     }
-    // R asks for a renegotiation. OpenSSL gives up when that is declined.
+    // `R` requests a renegotiation. OpenSSL exits when the server declines it.
     assert_last_alert(&transcript(server, "-tls1_2 -no_ign_eof", b"R\n"), "warning no_renegotiation");
 }
 
@@ -107,7 +108,7 @@ fn go_reads_to_a_clean_end_with_every_cipher() {
     run_client(&server, "go/tls_records.go");
 }
 
-/// Only with our record layer: rustls allows 32 key updates in a row.
+/// This works only with Redoubt's record layer, because rustls allows only 32 consecutive key updates.
 #[test]
 fn java_may_ask_for_hundreds_of_key_updates_in_a_row() {
     if !has_all(&["javac", "apt-get"]) {

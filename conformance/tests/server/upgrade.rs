@@ -1,4 +1,4 @@
-//! Data directories that earlier releases made (`upgrade/make`) open whole, and go on working.
+//! Tests that data directories created by earlier releases (`upgrade/make`) open with all their data and keep working.
 
 use redoubt_conformance::{Server, old_directory, scratch_dir, unused_port};
 use std::fs;
@@ -15,7 +15,7 @@ pub(crate) fn unpack(name: &str) -> PathBuf {
     home.join("data")
 }
 
-/// What pg_dump prints, without what depends on its version.
+/// Returns the output of pg_dump, without the lines that depend on its version.
 fn dump(server: &Server) -> String {
     dump_with(server, &[])
 }
@@ -95,7 +95,7 @@ fn views_of_format_6_keep_their_rows_when_they_are_restored() {
 }
 
 pub(crate) fn kill_while_starting(command: impl Fn() -> Command) {
-    // Page files are converted in the background, from the first second on.
+    // Page files are converted in the background, starting after the first second.
     for life_ms in [10, 20, 35, 60, 100, 170, 300, 550, 1050, 1200] {
         let mut server = command().spawn().expect("the binary starts");
         std::thread::park_timeout(std::time::Duration::from_millis(life_ms));
@@ -165,7 +165,7 @@ fn definitions_of_format_3_are_bound_in_its_directory_and_from_its_archive() {
         assert!(error.contains("one_of_each_length"), "{error}");
         server.psql("INSERT INTO short (items, c) VALUES ('{2}', 'X') ON CONFLICT (nullif(c, '')) DO UPDATE SET items = '{3}'");
         assert_eq!(server.psql("TABLE lists"), "{3}|1|x");
-        // What could not be bound is tried again at the next start.
+        // Definitions that could not be bound are retried at the next start.
         server.psql("DROP FUNCTION twin(int, int)");
         assert_eq!(server.stop(), Some(0));
         assert_eq!(Server::start(&dir).psql("ALTER FUNCTION twin RENAME TO single; TABLE ambiguous"), "1");
@@ -187,7 +187,7 @@ fn keys_of_format_3_lose_their_padding_and_admit_long_neighbours() {
     );
     let in_order = "SET enable_sort = off; SELECT count(*), array_agg(k) = array_agg(k ORDER BY k) FROM (TABLE widest ORDER BY k) w";
     assert_eq!(server.psql(in_order), "42|t");
-    // An index with duplicates is tried again at the next start.
+    // An index with duplicates is retried at the next start.
     assert_eq!(server.psql("DELETE FROM twins WHERE id = 2 RETURNING id"), "2");
     assert_eq!(server.stop(), Some(0));
     assert!(is_duplicate(&Server::start(&dir), "twins VALUES (3, '{x}')"));
@@ -238,7 +238,7 @@ fn sql_that_the_first_release_took_and_postgresql_does_not_still_runs() {
     check("SELECT a FROM t UNION SELECT b FROM t ORDER BY 1", "a\nb");
 }
 
-/// In an upgrade under load, nodes are replacing such files at that moment.
+/// During an upgrade under load, the nodes may be replacing control files at the same time.
 #[test]
 fn marking_a_directory_of_format_4_writes_no_control_file() {
     let dir = scratch_dir("marking").join("data");

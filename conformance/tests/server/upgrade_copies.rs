@@ -1,4 +1,5 @@
-//! Snapshots, clones and standbys that an earlier release made (`upgrade/make-copies`) open whole.
+//! Tests that snapshots, clones and standbys created by an earlier release (`upgrade/make-copies`) open with all their
+//! data.
 
 use crate::caches::wait_until;
 use crate::upgrade::{kill_while_starting, unpack};
@@ -34,7 +35,7 @@ impl Copies {
     }
 }
 
-/// Checks that all tables are as these steps have left them.
+/// Checks that all tables reflect exactly the given steps.
 #[track_caller]
 fn check(server: &Server, steps: &str) {
     let all = "SELECT string_agg(name, ' ' ORDER BY name), (SELECT sum(n) FROM filler), (SELECT sum(n) FROM untouched)
@@ -64,7 +65,7 @@ fn snapshots_and_archives_are_restored_and_cloned() {
 #[test]
 fn a_parent_goes_on_with_its_archive_and_backtracks_to_its_snapshot() {
     let copies = Copies::of(FIXTURES[0]);
-    // The recorded archive must not expire, whenever this runs.
+    // The fixture's archive must not expire, however late this test runs.
     let settings = ["-c", "archive_mode=on", "-c", "redoubt.archive_retention=20000d"];
     let server = copies.start("data", &settings);
     step(&server, "upgraded");

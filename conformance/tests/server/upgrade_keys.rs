@@ -1,4 +1,4 @@
-//! Indexes and hash partitions that format 4 filled (`upgrade/keys.sql`) find all their rows.
+//! Tests that lookups find all rows in indexes and hash partitions written in format 4 (`upgrade/keys.sql`).
 
 use crate::upgrade::unpack;
 use redoubt_conformance::{Server, project_path, redoubt_binary, scratch_dir};
@@ -55,7 +55,7 @@ fn after_the_migration_and_in_a_dump() {
     assert_eq!(server.psql(origins), "twins|t\n|t");
     assert_eq!(server.psql("DELETE FROM shown"), "kept");
 
-    // An index with duplicates is not searched, and is tried again at the next start.
+    // An index with duplicates is not used for searches, and is retried at the next start.
     let twins = "SELECT count(*) FROM shown WHERE \"{k}\" = '23 25'";
     assert_eq!(server.psql(&format!("SET enable_seqscan = off; {twins}")), "2");
     server.psql("DELETE FROM twins WHERE id = 1");

@@ -1,14 +1,14 @@
-//! Text, `citext` and `jsonb` keep the order that they had in format 6 (`upgrade/orders.sql`).
+//! Tests that text, `citext` and `jsonb` keep the sort order that they had in format 6 (`upgrade/orders.sql`).
 
 use crate::upgrade::unpack;
 use redoubt_conformance::{Server, project_path, scratch_dir};
 
 const ICU: &str = "_zone,de Wit,Dean,émile,Zoe";
-/// Which of ICU's and glibc's orders the database, its built-in collation and a new one have.
+/// A query that shows whether the database, its built-in collation and a new collation sort like ICU or like glibc.
 const IS_ICU: &str = r#"CREATE COLLATION IF NOT EXISTS later (locale = 'en_US.UTF-8');
     SELECT '_z'::text < 'a', '_z' < 'a' COLLATE "en_US", '_z' < 'a' COLLATE later"#;
 
-/// With any warnings and errors.
+/// Runs SQL and returns psql's output, including any warnings and errors.
 fn answer(server: &Server, database: &str, sql: &str) -> String {
     let output = server.psql_command().args(["-qAt", "-d", database, "-c", sql]).output().expect("psql runs");
     String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).trim().into()

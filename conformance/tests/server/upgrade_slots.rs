@@ -1,4 +1,4 @@
-//! Changes that format 4 left unread in slots (`upgrade/slots.sql`).
+//! Tests changes that were left unconsumed in replication slots in format 4 (`upgrade/slots.sql`).
 
 use crate::upgrade::unpack;
 use redoubt_conformance::{Server, unused_port};

@@ -1,6 +1,6 @@
-//! What a hostile or broken client may send, and what object-relational mappers do send, through real sockets.
-//! Nothing of it may stop the server, take its memory, or be answered by anything but an error, a closed connection
-//! or the right answer; others are served all the while.
+//! Tests input from hostile or broken clients, and from ORMs, over real sockets. No input may stop the server or
+//! exhaust its memory. The only allowed outcomes are an error, a closed connection or the correct result, and other
+//! clients are served throughout.
 
 use redoubt_conformance::raw_client::{Message, RawClient, message, packet, startup};
 use redoubt_conformance::{Server, scratch_dir};
@@ -16,7 +16,7 @@ fn start(name: &str, arguments: &[&str]) -> Server {
     Server::start_with(&dir, redoubt_conformance::unused_port(), arguments)
 }
 
-/// The most memory the server has ever held, in bytes.
+/// Returns the server's peak resident memory, in bytes.
 fn peak_bytes(server: &Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).expect("Linux tells the peak");
@@ -24,17 +24,17 @@ fn peak_bytes(server: &Server) -> u64 {
     kib * 1024
 }
 
-/// Others are served.
+/// Checks that the server still serves other clients.
 fn check_serves(server: &Server) {
     assert_eq!(server.psql("SELECT 'still here'"), "still here");
 }
 
-/// Waits until no session is left but a new one that asks.
+/// Waits until all existing sessions have ended, polling from a new one.
 fn check_all_gone(server: &Server) {
     check_is_alone(&mut RawClient::session(server.port));
 }
 
-/// Waits until no session is left but this one.
+/// Waits until this is the only session left.
 fn check_is_alone(client: &mut RawClient) {
     loop {
         let rows = client.query("SELECT count(*) FROM pg_stat_activity");
@@ -45,7 +45,7 @@ fn check_is_alone(client: &mut RawClient) {
     }
 }
 
-/// A small generator, so that a failure can be repeated (xorshift).
+/// A small xorshift random number generator, so that failures are reproducible.
 struct Random(u64);
 
 impl Random {
@@ -61,7 +61,7 @@ impl Random {
     }
 }
 
-/// What ended a connection: its last error, or nothing.
+/// Returns the last error among a connection's messages, if any.
 fn last_error(messages: &[Message]) -> Option<String> {
     messages.iter().rev().find(|message| message.kind == b'E').map(Message::error)
 }
@@ -119,12 +119,12 @@ fn plaintext_behind_a_request_for_encryption_is_refused() {
     let server = start("plaintext", &[]);
     for (request, name) in [(SSL_REQUEST, "SSL"), (GSS_REQUEST, "GSSAPI encryption")] {
         let mut client = RawClient::connect(server.port);
-        // In one write, so that it arrives together.
+        // Send both in one write, so that they arrive together.
         client.send_bytes(&[packet(request, b""), startup(b"user\0postgres\0\0")].concat());
         let error = last_error(&client.until_closed());
         assert_eq!(error, Some(format!("08P01 received unencrypted data after {name} request")));
     }
-    // Asked for on its own it is declined, and the session begins in the clear.
+    // A request that is sent on its own is declined, and the session starts unencrypted.
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&packet(SSL_REQUEST, b""));
     assert_eq!(client.receive_byte(), Some(b'N'));
@@ -158,7 +158,7 @@ fn sessions_are_limited_and_the_limit_is_told() {
     let mut late = RawClient::connect(server.port);
     late.send_bytes(&startup(b"user\0postgres\0\0"));
     assert_eq!(last_error(&late.until_closed()), Some("53300 sorry, too many clients already".into()));
-    // A new one may come before the server has seen the others go.
+    // Keep one session, because a new one might connect before the server has noticed that the others closed.
     let mut last = held.pop().expect("five are held");
     drop(held);
     check_is_alone(&mut last);
@@ -188,7 +188,7 @@ fn garbage_inside_a_session_ends_only_that_session() {
         let error = last_error(&client.until_closed()).unwrap_or_default();
         assert!(error.starts_with(expect), "{bytes:?} gave {error:?}, not {expect:?}");
     }
-    // A length that is allowed is believed only as far as bytes arrive.
+    // Even for a valid length, memory is allocated only as the bytes arrive.
     for _ in 0..8 {
         let mut client = RawClient::session(server.port);
         client.send_bytes(b"Q\x3f\xff\xff\xf0select");
@@ -235,7 +235,7 @@ fn truncated_messages_leave_nothing_behind() {
     assert_eq!(server.psql("SELECT count(*) FROM t"), "0");
 }
 
-/// Runs a statement that may be too much; the connection lives on in any case.
+/// Runs a statement that may exceed a limit, and asserts that the connection survives.
 fn attempt(client: &mut RawClient, text: &str) -> Result<Vec<Message>, String> {
     let answer = client.query(text);
     assert_eq!(answer.last().map(|message| message.kind), Some(b'Z'), "the session goes on");
@@ -334,7 +334,7 @@ fn what_mappers_send_is_answered() {
     assert_eq!(only_value(&answer), b"10000");
 }
 
-/// 100 MB, by every way there is.
+/// Transfers 100 MB by every available method.
 #[test]
 fn a_value_of_100_mb_goes_both_ways() {
     const BYTES: usize = 100_000_000;
@@ -369,7 +369,8 @@ fn a_value_of_100_mb_goes_both_ways() {
     assert!(grown < 12 * BYTES as u64, "{grown} bytes");
 }
 
-/// A statement that waits has told what it had to tell: `isolationtester` and people who watch a long one rely on it.
+/// A blocked statement must already have sent its notices. `isolationtester` and users who monitor a long statement
+/// rely on this.
 #[test]
 fn notices_come_while_the_statement_runs() {
     let server = start("notices", &[]);
@@ -391,7 +392,7 @@ fn notices_come_while_the_statement_runs() {
     assert_eq!(kinds, ['C', 'Z']);
 }
 
-/// Runs a statement without a name, its parameters given as text: what comes first, a value or an error.
+/// Runs an unnamed statement with text parameters, and returns the first value or error.
 fn run_unnamed(client: &mut RawClient, text: &str, types: &[u32], values: &[&str]) -> String {
     let mut parse = [b"\0", text.as_bytes(), b"\0", &(types.len() as u16).to_be_bytes()[..]].concat();
     types.iter().for_each(|type_oid| parse.extend(type_oid.to_be_bytes()));
@@ -409,8 +410,8 @@ fn run_unnamed(client: &mut RawClient, text: &str, types: &[u32], values: &[&str
     last_error(&answer).unwrap_or_else(|| String::from_utf8_lossy(&only_value(&answer)).into_owned())
 }
 
-/// Drivers that do not name their statements send the same texts again and again. What was made of one serves the
-/// next time, but for what has changed in between.
+/// Drivers that use unnamed statements send the same query texts repeatedly. The server reuses its cached work for a
+/// text, but must account for anything that has changed in between.
 #[test]
 fn a_text_that_comes_again_means_what_it_means_now() {
     const INT4: u32 = 23;

@@ -1,4 +1,4 @@
-//! `track_commit_timestamp` and its functions.
+//! Tests `track_commit_timestamp` and its functions.
 
 use super::{ask, start, wait_until};
 use redoubt_conformance::Server;
@@ -74,7 +74,7 @@ fn a_subscriber_records_the_publishers_commit_times() {
     subscriber.psql(&format!(
         "CREATE SUBSCRIPTION s CONNECTION '{connection}' PUBLICATION p WITH (copy_data = off)"
     ));
-    // More than a worker applies singly in any case.
+    // Use more transactions than an apply worker would apply individually anyway.
     publisher.psql("DO $$ BEGIN FOR n IN 1..400 LOOP INSERT INTO t VALUES (n); COMMIT; END LOOP; END $$");
     let applied = "SELECT count(*) FROM t, pg_subscription s WHERE (pg_xact_commit_timestamp_origin(t.xmin)).roident = s.oid";
     wait_until("all rows arrive", || subscriber.psql(applied) == "400");

@@ -1,4 +1,4 @@
-//! ALTER SYSTEM and the log.
+//! Tests ALTER SYSTEM and the server log.
 
 use super::{ask, begin, start, wait_until};
 use redoubt_conformance::Server;

@@ -1,4 +1,4 @@
-//! Sessions as drivers and operators meet them: beside each other, through the protocol, under their settings.
+//! Tests sessions as drivers and operators use them: concurrency, the wire protocol and settings.
 
 mod commit_timestamps;
 mod configuration;
@@ -28,7 +28,7 @@ fn start(name: &str, arguments: &[&str]) -> Server {
     Server::start_with(&scratch_dir(name).join("data"), unused_port(), arguments)
 }
 
-/// An answer in short: the first value of each row, errors' codes, and `s` for a suspended portal.
+/// Summarizes a response: the first value of each row, the code of each error, and `s` for a suspended portal.
 fn gist(answer: &[Message]) -> String {
     let word = |message: &Message| match message.kind {
         b'D' => message.values().first()?.map(|value| value.escape_ascii().to_string()),
@@ -43,7 +43,7 @@ fn ask(client: &mut RawClient, sql: &str) -> String {
     gist(&client.query(sql))
 }
 
-/// Sends a query without waiting for its answer.
+/// Sends a query without waiting for its response.
 fn begin(client: &mut RawClient, sql: &str) {
     assert!(client.send(b'Q', format!("{sql}\0").as_bytes()));
 }

@@ -1,9 +1,9 @@
-//! One connection never stops another, and every statement can be ended.
+//! Tests that one connection never stalls another, and that every statement can be interrupted.
 
 use super::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
 
-/// Statements without an end that no estimate gives away.
+/// Statements that never finish, although their cost estimates do not show it.
 const ENDLESS: [&str; 3] = [
     "DO $$ BEGIN LOOP END LOOP; END $$",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n FROM r) SELECT count(*) FROM r",
@@ -54,14 +54,14 @@ fn waiting_sessions_end_too() {
     wait_for_active(&mut operator, 1);
     drop(locked_out);
     wait_for_active(&mut operator, 0);
-    // One row that no socket holds: once its first byte is here, the server is in the write.
+    // This row is too large for any socket buffer, so once its first byte arrives, the server is blocked in the write.
     begin(&mut deaf, "SELECT repeat(repeat('x', 10000), 6000)");
     deaf.receive_byte().expect("the answer begins");
     ask(&mut operator, &format!("SELECT pg_terminate_backend(pid) {OTHERS}"));
     wait_for_active(&mut operator, 0);
 }
 
-/// Each is one call that would take minutes or hours.
+/// Each case is a single function call that would take minutes or hours.
 #[test]
 fn a_timeout_reaches_into_functions() {
     let server = start("long-calls", &[]);
@@ -71,10 +71,10 @@ fn a_timeout_reaches_into_functions() {
         "repeat('a', 2000000) LIKE '%' || repeat('a_', 100000) || 'b'",
         "repeat('a', 1000000) ~ 'a(?=a*b)'",
         "repeat('a', 300000) ~ (repeat('a', 100000) || 'b')",
-        // One search, in which every byte leads to a state that is new.
+        // A single regex search, in which every byte leads to a new automaton state.
         "string_agg(translate(md5(n::text), '0123456789cdef', 'aaaaaaabbbbbbb'), '') ~ ('a' || repeat('[ab]{200}', 200) || '[cd]')
          FROM generate_series(1, 20000) n",
-        // A type without an order, whose elements are compared pair by pair.
+        // This type has no sort order, so the array elements are compared pairwise.
         "array_fill('1'::xid, '{500000}') && array_fill('2'::xid, '{500000}')",
         "to_jsonb(array_fill(1, '{200000}') || 2) @> to_jsonb(array_fill(2, '{200000}'))",
     ] {
@@ -86,7 +86,7 @@ fn a_timeout_reaches_into_functions() {
     assert_eq!(server.psql(&sql), "a|au");
 }
 
-/// The scan is counted in blocks, not timed: it must end before its last one.
+/// The scan is measured in blocks, not in time: it must stop before its last block.
 #[test]
 fn a_timeout_reaches_into_a_scan_of_dead_rows() {
     let settings = ["-cshared_buffers=1MB", "-credoubt.file_cache_size=0", "-cautovacuum=off"];
@@ -106,7 +106,7 @@ fn a_timeout_reaches_into_a_scan_of_dead_rows() {
     });
 }
 
-/// The answer to `sql`, which has to wait for a transaction that has run `before` and goes on with `after`.
+/// Returns the result of `sql`, which must block on a transaction that has run `before` and then runs `after`.
 fn answer_behind(port: u16, before: &str, sql: &str, after: &str) -> String {
     let [mut holder, mut waiter] = [(); 2].map(|()| RawClient::session(port));
     assert_eq!(ask(&mut holder, &format!("BEGIN; {before}")), "");

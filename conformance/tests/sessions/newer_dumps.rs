@@ -1,4 +1,5 @@
-//! What a plain dump of PostgreSQL 17 needs. PostgreSQL 15 has none of it, so no script can be recorded.
+//! Tests the features that a plain dump from PostgreSQL 17 needs. PostgreSQL 15 lacks them, so no script output can be
+//! recorded there.
 
 use super::{ask, begin, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
@@ -21,7 +22,7 @@ fn transaction_timeout_ends_busy_waiting_and_idle_sessions() {
         "DO 'BEGIN LOOP BEGIN PERFORM 1; EXCEPTION WHEN OTHERS THEN END; END LOOP; END'",
     ] {
         let client = &mut RawClient::session(server.port);
-        // The timer of the first transaction must not outlast it.
+        // The first transaction's timer must be cancelled when that transaction ends.
         ask(client, "BEGIN; SET transaction_timeout = '1h'; COMMIT");
         let pid = ask(client, "SELECT pg_backend_pid()");
         begin(

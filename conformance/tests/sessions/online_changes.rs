@@ -1,4 +1,5 @@
-//! Schema changes beside sessions that go on working. The script `online_changes` has the locks of each statement.
+//! Tests schema changes while other sessions keep working. The script `online_changes` checks the locks that each
+//! statement takes.
 
 use super::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
@@ -64,7 +65,7 @@ fn a_cancelled_concurrent_reindex_can_be_retried() {
     let server = start("reindex-retried", &[]);
     let [admin, user] = &mut [(); 2].map(|()| RawClient::session(server.port));
     server.psql("CREATE TABLE t (n int PRIMARY KEY); INSERT INTO t VALUES (1)");
-    // A writer holds it up before the build, a reader after it.
+    // A writing transaction blocks the reindex before the build, and a reading one blocks it after the build.
     for work in ["INSERT INTO t VALUES (2)", "TABLE t"] {
         ask(user, &format!("BEGIN; {work}"));
         begin(admin, "REINDEX TABLE CONCURRENTLY t");
@@ -97,7 +98,7 @@ fn a_partition_is_attached_beside_writers() {
         ""
     );
     assert_eq!(ask(user, "EXECUTE put(2); COMMIT"), "two");
-    // A row never goes to the default partition by a plan that is older than the partition it belongs to.
+    // A plan made before a row's partition was attached must never route that row to the default partition.
     assert_eq!(ask(user, "CREATE TABLE rest PARTITION OF t DEFAULT"), "");
     for (name, n, sql) in [("three", 3, "EXECUTE put(3)"), ("four", 4, "COPY t FROM STDIN")] {
         assert_eq!(ask(user, "EXECUTE put(9)"), "rest");

@@ -1,4 +1,4 @@
-//! Replication origins that a tool keeps by itself.
+//! Tests replication origins that an external tool manages itself.
 
 use super::{ask, start};
 use redoubt_conformance::Server;

@@ -1,4 +1,4 @@
-//! Values and plans that a change of the catalogs has overtaken. PostgreSQL fails in these cases, or misreads bytes.
+//! Tests values and plans that a catalog change has made stale. In these cases PostgreSQL fails or misreads bytes.
 
 use super::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;

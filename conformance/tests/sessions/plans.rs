@@ -1,4 +1,4 @@
-//! Cached plans end with what they use, and with nothing else.
+//! Tests that a cached plan is invalidated by changes to its dependencies, and by nothing else.
 
 use super::{ask, start};
 use redoubt_conformance::raw_client::RawClient;
@@ -55,7 +55,7 @@ fn custom_plans_are_made_while_they_pay() {
          CREATE TABLE known AS TABLE fresh; CREATE INDEX ON fresh (id);
          CREATE INDEX ON known (id); CREATE INDEX ON known (n); CREATE INDEX ON known (status); ANALYZE known",
     );
-    // Dear rows make the costs those of large tables.
+    // A high cost per row simulates the costs of large tables.
     for (row_cost, rest, [low, high], pays) in [
         (30, "fresh WHERE id BETWEEN $1 AND $2", [5, 6], false),
         (3000, "fresh WHERE id BETWEEN $1 AND $2", [5, 6], false),
@@ -84,7 +84,7 @@ const SCHEMA: &str = "DROP SCHEMA IF EXISTS a, b CASCADE; CREATE SCHEMA a; CREAT
     CREATE TABLE b.p1 PARTITION OF p FOR VALUES IN (1, 2) PARTITION BY LIST (n);
     CREATE TABLE b.p11 PARTITION OF p1 FOR VALUES IN (1); INSERT INTO p VALUES (1)";
 
-/// An expression, a change, and its value before and after.
+/// Each case is an expression, a schema change, and the expression's value before and after the change.
 const CHANGES: [[&str; 4]; 10] = [
     ["(SELECT n FROM t)", "CREATE TABLE a.t AS SELECT 2 n", "1", "2"],
     [
@@ -115,7 +115,7 @@ fn plans_end_with_what_they_use() {
              {create}.sql() RETURNS text LANGUAGE sql AS $$SELECT 0; {query}$$; DEALLOCATE ALL; PREPARE q AS {query}"
         );
         assert_eq!(ask(client, &setup), "");
-        // After the SET, plans are made of cached query trees and partition bounds.
+        // After the SET, plans are built from cached query trees and partition bounds.
         let steps = [
             ("RESET work_mem", before),
             ("SET work_mem = '9MB'", before),

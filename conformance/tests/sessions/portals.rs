@@ -1,5 +1,5 @@
-//! Portals beside other statements: DDL, savepoints and simple queries. Unless a test says otherwise, PostgreSQL 15 and 18 give
-//! the same answers.
+//! Tests portals interleaved with other statements: DDL, savepoints and simple queries. Unless a test says otherwise,
+//! PostgreSQL 15 and 18 give the same results.
 
 use super::{ask, gist, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, message};
@@ -20,7 +20,7 @@ fn execute(portal: &str, limit: u8) -> Vec<u8> {
 ///
 /// - `bind PORTAL SQL`
 /// - `execute PORTAL LIMIT`
-/// - `aside SQL` runs a statement through a named portal, which leaves the unnamed one alone.
+/// - `aside SQL` runs a statement through a named portal, so that the unnamed one is unaffected.
 /// - Anything else is a simple query.
 fn step(client: &mut RawClient, step: &str) -> String {
     let (verb, rest) = step.split_once(' ').unwrap_or((step, ""));
@@ -36,7 +36,8 @@ fn step(client: &mut RawClient, step: &str) -> String {
     gist(&client.until_ready())
 }
 
-/// Each case is steps between bars, and all their answers. It runs in a transaction of its own, on both versions.
+/// Runs each case in its own transaction, on both versions. A case consists of steps separated by `|`, and their
+/// combined expected results.
 fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
     for version in ["15", "18"] {
         let arguments = ["--postgres-version", version, "-c", &format!("redoubt.strict={strict}")];
@@ -47,7 +48,7 @@ fn check(name: &str, strict: bool, cases: &[(&str, &str)]) {
             let mut answers = Vec::from_iter(steps.split(" | ").map(|one| step(client, one.trim())));
             answers.retain(|answer| !answer.is_empty());
             assert_eq!(answers.join(" "), *expected, "on {version}: {steps}");
-            // The commit fails if a portal's statement was dropped and not ended.
+            // The commit fails if a portal's statement was dropped without being finished.
             assert_eq!(ask(client, "COMMIT"), "", "on {version}: {steps}");
             assert_eq!(ask(client, "DROP TABLE IF EXISTS t, u"), "");
         }
@@ -61,7 +62,7 @@ const ENDINGS: &[(&str, &str)] = &[
     ("bind _ TABLE t | execute _ 1 | SELECT 7 | execute _ 1", "1 s 7 34000"),
     ("bind _ TABLE t | execute _ 1 | -- ping | execute _ 1", "1 s 2 s"),
     ("bind _ TABLE t | execute _ 1 | aside TRUNCATE t", "1 s 55006"),
-    // A portal belongs to the savepoint of its Bind.
+    // A portal belongs to the savepoint in which it was bound.
     ("SAVEPOINT s | bind _ TABLE t | execute _ 1 | aside ROLLBACK TO s | execute _ 1", "1 s 34000"),
     ("SAVEPOINT s | bind _ TABLE t | execute _ 1 | aside ROLLBACK TO s | aside TRUNCATE t", "1 s"),
     ("SAVEPOINT s | bind p DELETE FROM t | ROLLBACK TO s | execute p 0", "34000"),
@@ -82,10 +83,10 @@ const ENDINGS: &[(&str, &str)] = &[
         "bind p TABLE t | bind q DELETE FROM t | SELECT 1/0 | execute p 0 | execute q 0 | execute r 0",
         "22012 25P02 25P02 34000",
     ),
-    // CLOSE reaches every named portal.
+    // CLOSE works on every named portal.
     ("bind p DELETE FROM t | CLOSE p | SELECT count(*) FROM t | execute p 0", "3 34000"),
     ("bind p DELETE FROM t | CLOSE ALL | execute p 0", "34000"),
-    // The first Execute makes all changes and frees the table.
+    // The first Execute makes all changes and releases the table.
     (
         "bind p DELETE FROM t RETURNING id | execute p 1 | SELECT count(*) FROM t; DROP TABLE t | execute p 0",
         "1 s 0 2 3",
@@ -127,7 +128,7 @@ const AFTER_BIND: &[(&str, &str)] = &[
     ),
     ("bind p DELETE FROM t RETURNING * | ALTER TABLE t ADD note text | execute p 0", "1 2 3"),
     ("bind p INSERT INTO t VALUES (4, 4) | ALTER TABLE t DROP id, ADD note int | execute p 0", "42804"),
-    // A query sees the rows of its Bind, and a change those of its Execute.
+    // A query sees the rows as of its Bind, while DML sees them as of its Execute.
     ("bind _ SELECT count(*) FROM t | aside DELETE FROM t | execute _ 0", "3"),
     (
         "CREATE INDEX i ON t (id) WHERE n < 0 | bind _ SELECT sum(n) FROM t | aside DELETE FROM t | aside REINDEX INDEX i | execute _ 0",
@@ -155,7 +156,7 @@ fn strict_mode_refuses_ddl_under_an_idle_portal() {
     check("idle-portal-strict", true, &[REFUSED, ENDINGS, AFTER_BIND].concat());
 }
 
-/// PostgreSQL refuses the DDL, or the last case's Execute.
+/// PostgreSQL rejects the DDL or, in the last case, the Execute.
 #[test]
 fn a_bound_statement_keeps_its_meaning_after_ddl() {
     let cases = [

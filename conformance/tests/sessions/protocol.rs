@@ -1,9 +1,9 @@
-//! What psql cannot ask: portals, parameters, pipelines, and the bytes of other encodings.
+//! Tests protocol features that psql cannot exercise: portals, parameters, pipelines, and raw bytes in other encodings.
 
 use super::{ask, gist, start};
 use redoubt_conformance::raw_client::{RawClient, message};
 
-/// Parse and Bind; parameters and results are in `format`.
+/// Builds Parse and Bind messages, with parameters and results in `format`.
 fn bind(portal: &str, sql: &[u8], format: u8, values: &[&[u8]]) -> Vec<u8> {
     let mut body = [portal.as_bytes(), &[0, 0, 0, 1, 0, format, 0, values.len() as u8]].concat();
     for value in values {
@@ -119,7 +119,7 @@ fn text_is_converted_and_bad_bytes_fail_one_statement() {
     ] {
         assert!(client.query(sql)[0].body.windows(3).any(|bytes| bytes == b"<\x80>"), "{sql}");
     }
-    // The second byte of this character is a backslash's, and comes in another message.
+    // The second byte of this character equals a backslash, and arrives in a separate message.
     ask(client, "SET client_encoding = SJIS; CREATE TABLE t (a text)");
     let copy = [
         (b'Q', &b"COPY t FROM stdin; SELECT ascii(a) || a FROM t\0"[..]),
@@ -147,7 +147,7 @@ fn errors_name_the_routines_that_drivers_know() {
     }
 }
 
-/// asyncpg's `fetchval` asks for one row and never for the rest.
+/// asyncpg's `fetchval` fetches one row and never the rest.
 #[test]
 fn a_change_is_whole_however_few_rows_are_fetched() {
     let server = start("row-limit", &[]);
@@ -181,7 +181,7 @@ fn a_transaction_that_bind_begins_has_the_time_of_that() {
 fn function_calls_are_answered_and_bad_ones_refused() {
     let server = start("function-call", &[]);
     let client = &mut RawClient::session(server.port);
-    // `upper(text)`, whose OID is 871, in text format.
+    // Call `upper(text)`, whose OID is 871, in text format.
     let mut call = |arguments: &[u8]| {
         assert!(client.send(b'F', &[b"\0\0\x03\x67\0\0", arguments, b"\0\0"].concat()));
         client.until_ready().remove(0)

@@ -1,4 +1,5 @@
-//! A prepared statement keeps its bindings and its execution. Nothing of one Bind may show in the next.
+//! Tests that no state leaks from one Bind to the next, although a prepared statement reuses its bindings and execution
+//! state.
 
 use super::{ask, gist, start};
 use redoubt_conformance::Server;
@@ -10,7 +11,7 @@ fn parse(name: &str, sql: &str) -> Vec<u8> {
     message(b'P', format!("{name}\0{sql}\0\0\0").as_bytes())
 }
 
-/// Binds one parameter, as text.
+/// Builds a Bind message with one text parameter.
 fn bind(portal: &str, statement: &str, value: &str, result_formats: &[u8]) -> Vec<u8> {
     let mut body = format!("{portal}\0{statement}\0\0\0\0\x01").into_bytes();
     body.extend((value.len() as u32).to_be_bytes());
@@ -29,7 +30,7 @@ fn sync(client: &mut RawClient, messages: &[Vec<u8>]) -> Vec<Message> {
     client.until_ready()
 }
 
-/// A session in which the statement `s` has run often enough to have all that it keeps.
+/// Starts a server and a session in which statement `s` has run often enough for all of its state to be cached.
 fn prepared(name: &str, sql: &str) -> (Server, RawClient) {
     let server = start(name, &["-c", "plan_cache_mode=force_generic_plan", "-c", "max_connections=1100"]);
     server.psql(
@@ -57,7 +58,7 @@ fn result_formats_change_between_binds() {
     ];
     for (asked, formats) in cases {
         let answer = sync(&mut client, &[bind("", "s", "7", asked), message(b'D', b"P\0"), execute("", 0)]);
-        // A field with a name of one letter takes 20 bytes, and ends with its format.
+        // The description of a field with a one-letter name takes 20 bytes, and ends with its format code.
         assert_eq!([answer[1].body[21], answer[1].body[41]], formats);
         let value = |n: u8, format: u8| if format == 1 { vec![0, 0, 0, n] } else { vec![b'0' + n] };
         assert_eq!(answer[2].values(), [Some(&value(7, formats[0])[..]), Some(&value(8, formats[1])[..])]);
@@ -92,7 +93,7 @@ fn messages_may_be_split_at_every_byte() {
     let round =
         [bind("", "s", "20", &[0]), message(b'D', b"P\0"), execute("", 0), message(b'S', b"")].concat();
     for cut in 1..round.len() {
-        // The answer to the whole round in front shows that the server has read up to the cut.
+        // The response to the preceding complete round shows that the server has read up to the split point.
         for piece in [&[&round, &round[..cut]].concat(), &round[cut..]] {
             client.send_bytes(piece);
             assert_eq!(gist(&client.until_ready()), "20 21 22", "cut at {cut}");

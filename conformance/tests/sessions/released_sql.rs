@@ -1,4 +1,4 @@
-//! SQL that releases have accepted keeps working, although PostgreSQL 15 refuses it.
+//! Tests that SQL accepted by earlier releases keeps working, although PostgreSQL 15 rejects it.
 
 use super::{ask, start};
 use redoubt_conformance::raw_client::RawClient;
@@ -23,7 +23,7 @@ fn definitions_that_releases_accepted_still_work() {
         assert_eq!(ask(client, sql), "", "{sql}");
     }
     assert_eq!(ask(client, "SELECT b FROM g ORDER BY b"), "1 8");
-    // Releases accepted this too, but chose the partition before `b` was computed, and queries missed the row.
+    // Earlier releases accepted this too, but chose the partition before `b` was computed, so queries missed the row.
     assert_eq!(ask(client, "CREATE TABLE k (LIKE g INCLUDING GENERATED) PARTITION BY LIST ((k))"), "42P17");
 }
 
@@ -48,7 +48,7 @@ fn strict_mode_reaches_kept_plans_and_spares_stored_definitions() {
             ("SELECT mixes()", "42P21"),
             ("SELECT asks()", "42601"),
         ] {
-            // A plan of a text is kept from its second run on.
+            // The plan for a query text is cached from its second run on.
             for _ in 0..3 {
                 assert_eq!(ask(client, sql), if is_strict { refusal } else { "0" }, "{sql}");
             }

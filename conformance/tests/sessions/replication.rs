@@ -1,4 +1,4 @@
-//! Replication connections and slots.
+//! Tests replication connections and slots.
 
 use crate::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, message, startup};
@@ -16,7 +16,7 @@ fn connect(server: &Server, user: &str, mode: &str) -> (RawClient, String) {
     (client, errors)
 }
 
-/// The values that `pg_recvlogical` is sent up to now, and confirms.
+/// Returns the values that `pg_recvlogical` receives and confirms, up to the current position.
 fn received(server: &Server) -> String {
     let mut command = Suite::fetch().expect("PostgreSQL").program("pg_recvlogical");
     command.args([
@@ -130,7 +130,7 @@ fn replication_connections_refuse_what_they_must() {
     assert_eq!(gist(&sender.until_closed()), "08P01");
 }
 
-/// After a restart, Debezium skips every row at the last position that it has handled.
+/// Positions must be unique, because after a restart Debezium skips every row at the last position that it processed.
 #[test]
 fn no_two_rows_have_the_same_position() {
     let server = start("positions", LOGICAL);

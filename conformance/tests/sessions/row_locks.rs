@@ -1,4 +1,4 @@
-//! A row lock follows its row, never passes to another one, and takes little memory.
+//! Tests that a row lock follows its row across versions, never moves to another row, and uses little memory.
 
 use super::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
@@ -9,11 +9,11 @@ const SETTINGS: &[&str] = &["-cmax_prepared_transactions=4", "-cautovacuum=off"]
 const TABLES: &str = "DROP TABLE IF EXISTS parent, child; CREATE TABLE parent (id int PRIMARY KEY, n int);
     CREATE TABLE child (id int REFERENCES parent); INSERT INTO parent VALUES (1, 0)";
 
-/// Lists the rows that another transaction has locked.
+/// A query that lists the rows locked by another transaction.
 const LOCKED: &str =
     "SELECT id FROM parent WHERE id NOT IN (SELECT id FROM parent FOR UPDATE SKIP LOCKED) ORDER BY id";
 
-/// Runs steps, each in one of three sessions, and compares their answers.
+/// Runs each step in one of three sessions, and checks its result.
 #[track_caller]
 fn play(server: &Server, steps: &[(usize, &str, &str)]) {
     let mut sessions = [(); 3].map(|()| RawClient::session(server.port));
@@ -46,7 +46,7 @@ fn a_rolled_back_version_is_not_followed() {
                 (0, "INSERT INTO child SELECT generate_series(1, 1000)", ""),
                 (0, "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s", "1000"),
             ],
-            // The same at the end of a chain, which an old snapshot follows.
+            // The same case at the end of an update chain, which an old snapshot follows.
             &[
                 (0, "INSERT INTO parent SELECT generate_series(2, 1000), 0", ""),
                 (1, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1", "1"),
@@ -56,7 +56,7 @@ fn a_rolled_back_version_is_not_followed() {
                 (1, "SELECT count(*) FROM (SELECT FROM parent FOR KEY SHARE) s", "1000"),
                 (0, "SELECT count(*) FROM (SELECT FROM parent FOR UPDATE SKIP LOCKED) s", "0"),
             ],
-            // The first version of a skipped row stays unlocked. PostgreSQL waits here in spite of SKIP LOCKED.
+            // The first version of a skipped row stays unlocked. PostgreSQL waits here despite SKIP LOCKED.
             &[
                 (0, "BEGIN; UPDATE parent SET n = 1; UPDATE parent SET id = 5", ""),
                 (1, "BEGIN; SELECT id FROM parent FOR KEY SHARE SKIP LOCKED", ""),
@@ -121,7 +121,7 @@ fn pruning_long_values_leaves_the_locks_of_rows() {
         "locks-long-values",
         &[&[
             (0, "ALTER TABLE parent ADD note text, ALTER note SET STORAGE EXTERNAL", ""),
-            // The value's first piece gets the same block and slot number as the locked row.
+            // The value's first TOAST chunk gets the same block and slot number as the locked row.
             (0, "BEGIN; INSERT INTO parent VALUES (2, 0, repeat('x', 9000)); ROLLBACK", ""),
             (1, "BEGIN; SELECT id FROM parent FOR SHARE", "1"),
             (0, "VACUUM parent", ""),
@@ -261,7 +261,7 @@ fn a_prepared_lock_stays_on_its_row_across_a_crash() {
     play(&server, &[(0, LOCKED, "1 2 3 4"), (0, "COMMIT PREPARED 'p'", ""), (0, LOCKED, "")]);
 }
 
-/// Statements that lock every row of `parent`, whose `id` runs from 1 to `rows`.
+/// Returns statements that lock every row of `parent`, whose `id` runs from 1 to `rows`.
 fn bulk_statements(rows: usize) -> [String; 6] {
     [
         "SELECT count(*) FROM (SELECT FROM parent FOR UPDATE) s".into(),
@@ -286,7 +286,7 @@ fn check_bulk_locks(name: &str, rows: usize, most_bytes: usize) {
          WHERE id = {rows} AND pid = pg_backend_pid()"
     );
     for statement in bulk_statements(rows) {
-        // Unlike a raw client, psql waits as long as the statement takes.
+        // Use psql, because unlike a raw client it has no response timeout.
         let answer = server.psql(&format!("BEGIN; {statement}; {is_locked_and_small}; ROLLBACK"));
         assert_eq!(answer.lines().last(), Some("t|t"), "{statement}");
     }
@@ -302,7 +302,7 @@ fn ten_million_rows_are_locked_within_the_memory_limit() {
     check_bulk_locks("locks-ten-million", 10_000_000, 16 << 20);
 }
 
-/// Each block with EXCEPTION would otherwise leave a lock entry behind for the later ones to pass.
+/// Otherwise each EXCEPTION block would leave a lock entry behind, which later blocks would have to scan past.
 #[test]
 fn subtransactions_with_foreign_keys_share_their_parents_bitmaps() {
     let server = start("locks-exceptions", SETTINGS);

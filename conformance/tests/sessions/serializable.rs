@@ -1,4 +1,4 @@
-//! SERIALIZABLE beyond PostgreSQL's specs: every way to read and to write, limits, and races.
+//! Tests SERIALIZABLE beyond PostgreSQL's isolation specs: every kind of read and write, limits, and races.
 
 use super::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
@@ -15,7 +15,8 @@ fn run(client: &mut RawClient, sql: &str) {
     assert_eq!(answer.iter().find(|message| message.kind == b'E').map(|error| error.error()), None, "{sql}");
 }
 
-/// Whether `write` conflicts with `read`, which has to be the same in both orders. Table `other` closes the cycle.
+/// Returns whether `write` conflicts with `read`, and asserts that the outcome is the same in either order. The table
+/// `other` closes the dependency cycle.
 fn conflicts([reader, writer]: &mut [RawClient; 2], read: &str, write: &str) -> bool {
     let outcomes = [true, false].map(|reads_first| {
         run(writer, "VACUUM t");
@@ -139,7 +140,7 @@ fn locks_are_promoted_and_modes_fixed_by_the_first_query() {
     run(client, &format!("ROLLBACK; {BEGIN} READ ONLY; TABLE t"));
     assert_eq!(ask(other, locks), "", "with no writer about, the snapshot is safe");
     assert_eq!(ask(client, "SET transaction_read_only = off"), "25001");
-    // LOCK TABLE is no query.
+    // LOCK TABLE does not count as a query.
     run(other, "BEGIN; INSERT INTO other VALUES (7)");
     begin(client, &format!("ROLLBACK; {BEGIN}; LOCK other; TABLE other"));
     wait_until("it waits", || ask(other, "SELECT count(*) FROM pg_locks WHERE NOT granted") == "1");
@@ -147,7 +148,7 @@ fn locks_are_promoted_and_modes_fixed_by_the_first_query() {
     assert_eq!(gist(&client.until_ready()), "7");
 }
 
-/// Each transaction adds the number of rows that it has counted, so any serial order gives 0, 1, 2 and so on.
+/// Each transaction inserts the number of rows that it counted, so any serial order gives 0, 1, 2 and so on.
 #[test]
 fn racing_transactions_fit_a_serial_order() {
     let server = start("ssi-race", &["-cmax_prepared_transactions=4"]);
@@ -174,7 +175,7 @@ fn racing_transactions_fit_a_serial_order() {
                         run(client, "ROLLBACK");
                     }
                 }
-                // Waits until its last commit is durable.
+                // Wait until this session's last commit is durable.
                 run(client, "TABLE t");
             });
         }

@@ -1,4 +1,4 @@
-//! The log's files and formats, and its entries about lock waits, temporary files and samples of statements.
+//! Tests the server log's files and formats, and its entries for lock waits, temporary files and sampled statements.
 
 use super::{ask, begin, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
@@ -14,7 +14,7 @@ fn read(server: &Server, name: &str) -> String {
     fs::read_to_string(server.dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
-/// The whole entries of `server.json` whose messages contain a text.
+/// Returns the complete entries of `server.json` whose messages contain `text`.
 fn entries(server: &Server, text: &str) -> Vec<Value> {
     let log = read(server, "log/server.json");
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
@@ -90,7 +90,7 @@ fn files_are_rotated_and_a_failed_rotation_is_repeated() {
     assert_eq!(Server::log(&server.dir).matches("could not open log file").count(), 1);
 }
 
-/// A limit on the size of files, which only a sparse log file reaches, stands for a full disk.
+/// Simulates a full disk with a file size limit that only a sparse log file reaches.
 #[test]
 fn an_entry_that_does_not_fit_goes_whole_to_standard_error() {
     const MAX_BYTES: u64 = 1 << 36;
@@ -128,7 +128,7 @@ fn a_cancel_is_not_lost_while_a_text_is_parsed_for_the_log() {
     }
 }
 
-/// What the holder does, what the waiter does, and the context of its wait.
+/// Each case is the lock holder's statement, the waiter's statement, and the logged context of the wait.
 #[rustfmt::skip]
 const WAITS: [(&str, &str, &str); 6] = [
     ("UPDATE t SET b = 1", "UPDATE t SET b = 2", r#"updating tuple (0,1) in relation "t""#),

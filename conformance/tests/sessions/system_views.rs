@@ -1,4 +1,4 @@
-//! What monitoring reads while the server works.
+//! Tests the system views that monitoring tools read while the server is under load.
 
 use super::{ask, begin, start, wait_until};
 use redoubt_conformance::raw_client::{RawClient, startup};
@@ -25,7 +25,8 @@ fn a_slots_lag_is_told_in_bytes_and_in_time() {
     wait_until("the lag shows", || server.psql("SELECT flush_lag > '0' FROM pg_stat_replication") == "t");
 }
 
-/// `filled.txt` is what the query prints on PostgreSQL 15 under this load, less what `docs/monitoring.md` explains.
+/// `filled.txt` is the query's output on PostgreSQL 15 under this load, minus the differences that `docs/monitoring.md`
+/// explains.
 #[test]
 fn columns_that_postgresql_fills_are_filled() {
     let server = start("filled-columns", &[LOGICAL, ["-c", "max_prepared_transactions=1"]].concat());

@@ -1,4 +1,4 @@
-//! Prepared transactions: what they hold, through `kill -9`, and who may end them.
+//! Tests prepared transactions: their changes and locks survive `kill -9`, and only permitted sessions can finish them.
 
 use super::{ask, begin, gist, start, wait_until};
 use redoubt_conformance::raw_client::RawClient;
@@ -42,7 +42,7 @@ fn changes_and_locks_survive_crashes() {
             &[
                 ("SELECT gid FROM pg_prepared_xacts", "kept skew"),
                 ("SELECT b FROM t WHERE a = 1; TABLE x; TABLE made", "0 9 42P01"),
-                // The lock of the foreign key has to follow the row.
+                // The foreign key's lock must follow the row to its new version.
                 ("UPDATE t SET b = b + 1 WHERE a = 2", ""),
                 ("VACUUM t", ""),
                 ("SET lock_timeout = 20", ""),

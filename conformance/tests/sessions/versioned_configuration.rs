@@ -1,4 +1,4 @@
-//! Settings and authentication files in a cluster of PostgreSQL 18.
+//! Tests settings and authentication files in a PostgreSQL 18 cluster.
 
 use super::{ask, gist, start, wait_until};
 use redoubt_conformance::Server;
@@ -10,7 +10,7 @@ fn start_18(name: &str, settings: &[&str]) -> Server {
     start(name, &settings.chain(["--postgres-version", "18"]).collect::<Vec<_>>())
 }
 
-/// A session, or the code of the refusal.
+/// Logs in, and returns the session or the error code.
 fn log_in(server: &Server, user: &str) -> Result<RawClient, String> {
     let mut client = RawClient::connect(server.port);
     client.send_bytes(&startup(format!("user\0{user}\0database\0postgres\0\0").as_bytes()));

@@ -1,4 +1,5 @@
-//! Extensions from files beyond what a script can show, `amcheck` beside writers, `auto_explain`, and `pg_cron` on one server.
+//! Tests file-based extensions (the cases that a script cannot cover), `amcheck` during concurrent writes,
+//! `auto_explain`, and `pg_cron` on a single server.
 
 use super::extensions::{client, dump, succeed};
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
@@ -31,7 +32,7 @@ fn a_dump_has_what_users_added_to_an_extension() {
     let server = start("extension-dump", &[&path]);
     server.psql("CREATE EXTENSION shop CASCADE; INSERT INTO shop.rates (weight) VALUES (100)");
     server.psql("GRANT INSERT ON shop.rates TO pg_monitor");
-    // What is installed needs no files.
+    // An installed extension no longer needs its files.
     let dumped = dump(&Server::start(&server.kill()));
     assert_eq!(
         ["\nGRANT ", "\nREVOKE ", "\nCREATE TABLE"].map(|it| dumped.matches(it).count()),
@@ -190,7 +191,7 @@ fn jobs_run_as_their_roles_and_belong_to_them() {
     assert!(dump(&server).contains("1\t1 second\tVACUUM t\tlocalhost"));
 }
 
-/// The tables are as a restore of an old moment leaves them.
+/// The `cron` tables are set up as a restore to a much earlier point in time would leave them.
 #[test]
 fn a_new_writer_skips_times_that_are_long_past() {
     let server = start("cron-past", &[]);

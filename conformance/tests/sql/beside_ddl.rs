@@ -1,7 +1,9 @@
-//! Statements beside other sessions' schema changes answer as on PostgreSQL, and leave nothing damaged.
+//! Tests that statements running concurrently with other sessions' schema changes give the same results as on
+//! PostgreSQL, and corrupt nothing.
 //!
-//! psql reads `conformance/beside_ddl/sessions.psql` and then `<case>.sql` from its standard input, in an empty database.
-//! `<case>.out` is what PostgreSQL 15 and 18 both print, unless the case says otherwise. `SCRIPT=case` selects one.
+//! psql reads `conformance/beside_ddl/sessions.psql` and then `<case>.sql` from its standard input, in an empty
+//! database. `<case>.out` is the output of both PostgreSQL 15 and 18, unless the case says otherwise. `SCRIPT=case`
+//! selects one case.
 
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs::{self, File};
@@ -45,7 +47,7 @@ fn cases(dir: &Path) -> Vec<String> {
     cases
 }
 
-/// What psql prints, with errors where they occurred.
+/// Runs a case and returns psql's output, with errors interleaved where they occurred.
 fn run(server: &Server, scratch: &Path, case: &str, script: &str) -> String {
     server.psql(&format!("CREATE DATABASE {case}"));
     let [input, output] = ["sql", "out"].map(|extension| scratch.join(case).with_extension(extension));

@@ -1,4 +1,4 @@
-//! Statements over many rows do no work for a row that it does not need.
+//! Tests that statements over many rows do no unnecessary per-row work.
 
 use redoubt_conformance::{Server, scratch_dir};
 
@@ -16,7 +16,7 @@ fn commands_that_fill_new_storage_log_a_page_of_rows_together() {
     ] {
         let before = server.psql("SELECT pg_current_wal_insert_lsn()");
         server.psql(command);
-        // LSNs number records.
+        // LSNs count records, not bytes.
         let records = server.psql(&format!("SELECT pg_current_wal_insert_lsn() - '{before}'"));
         assert!(records.parse::<u32>().is_ok_and(|records| records < 2000), "{command}: {records}");
         let in_order = format!(

@@ -1,13 +1,13 @@
-//! What the catalogs list works, over an object of every kind.
+//! Tests that the functions listed in the catalogs work, in a database with an object of every kind.
 
 use redoubt_conformance::{Server, project_path, scratch_dir};
 use std::process::Command;
 
 const OBJECTS: &str = include_str!("catalog_functions/objects.sql");
 const CALLS: &str = include_str!("catalog_functions/calls.sql");
-/// Messages of `XX000` for arguments that make no sense.
+/// A pattern for the `XX000` messages that PostgreSQL also raises for nonsensical arguments.
 const AS_IN_POSTGRESQL: &str = "typmod: |abbreviation: |weight: |6-element|cache lookup failed for type 1$";
-/// What the manual names as missing from functions that work otherwise.
+/// A pattern for the features that the manual lists as missing from otherwise working functions.
 const MISSING_FEATURES: &str = "two_phase|TOAST table";
 
 #[test]
@@ -53,7 +53,7 @@ fn a_dump_of_every_kind_of_object_restores() {
             .output()
             .expect("pg_dumpall is installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        // The restoring role cannot be made again, and the key of \restrict is random.
+        // The role that runs the restore cannot be created again, and the `\restrict` key is random.
         let is_kept = |line: &&str| {
             !(line.contains(" ROLE ") && line.ends_with(" postgres;") || line.contains("restrict "))
         };

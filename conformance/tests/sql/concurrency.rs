@@ -1,5 +1,5 @@
-//! Keys under many clients at once: upserts that lose nothing, duplicates that never get in, references that never
-//! dangle.
+//! Tests keys under many concurrent clients: upserts lose no updates, duplicates are never inserted, and foreign keys
+//! never dangle.
 
 use redoubt_conformance::{OpenSession, Server, pgbench, scratch_dir};
 use std::fs;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const CLIENTS: u32 = 16;
 const TRANSACTIONS: u32 = 200;
 
-/// Runs a script of pgbench's with all clients; their errors are text.
+/// Runs a pgbench script with all clients, and returns their errors as text.
 fn run(server: &Server, dir: &Path, script: &str) -> String {
     let file = dir.join("script");
     fs::write(&file, script).expect("the scratch directory is writable");
@@ -30,7 +30,7 @@ fn keys_under_many_clients() {
     let server = Server::start(&dir.join("data"));
     server.psql("CREATE TABLE u (k int PRIMARY KEY, n int NOT NULL)");
 
-    // Every upsert counts, whoever else is at the same key.
+    // Every upsert takes effect, even when other clients target the same key.
     let errors = run(
         &server,
         &dir,
@@ -40,7 +40,7 @@ fn keys_under_many_clients() {
     let expected = format!("{}|40", CLIENTS * TRANSACTIONS);
     assert_eq!(server.psql("SELECT sum(n), count(*) FROM u"), expected);
 
-    // A client stops at its first duplicate; all of them meet one.
+    // A client stops at its first duplicate, and every client hits one.
     let errors = run(&server, &dir, "\\set k random(1, 2000)\nINSERT INTO u VALUES (:k + 1000, 0);\n");
     assert!(errors.contains("duplicate key value violates unique constraint \"u_pkey\""), "{errors}");
     let by_table =
@@ -50,7 +50,7 @@ fn keys_under_many_clients() {
     let found = "SELECT count(*) FROM u a WHERE NOT EXISTS (SELECT 1 FROM u b WHERE b.k = a.k)";
     assert_eq!(server.psql(found), "0", "rows that the index does not find");
 
-    // Parents come and go while children are made, in transactions that stay open for a while.
+    // Parent rows are inserted and deleted while child rows are inserted, in transactions that stay open for a while.
     server.psql("CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (p int REFERENCES parent)");
     let errors = run(
         &server,
@@ -61,7 +61,7 @@ fn keys_under_many_clients() {
          BEGIN;\nINSERT INTO child SELECT id FROM parent WHERE id = :k;\nSELECT sum(n) FROM u;\n\
          SELECT count(*) FROM child;\nEND;\n\\endif\n",
     );
-    // Losing a race is an error of the foreign key's, and of nothing else.
+    // Losing a race must cause a foreign key violation, and no other error.
     for line in errors.lines().filter(|line| line.contains("ERROR")) {
         assert!(line.contains("violates foreign key constraint"), "{errors}");
     }
@@ -70,7 +70,7 @@ fn keys_under_many_clients() {
     assert_ne!(server.psql("SELECT count(*) FROM child"), "0");
 }
 
-/// Lets a writer end when it is dropped, so that a failure is told and not waited for.
+/// A guard that stops a writer when dropped, so that a failing test reports its failure instead of hanging.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {
@@ -79,7 +79,8 @@ impl Drop for End<'_> {
     }
 }
 
-/// Indexes come and go while rows are inserted, changed and deleted; a valid one leads to exactly what is there.
+/// Creates and drops indexes while rows are inserted, updated and deleted. A valid index must return exactly the
+/// table's rows.
 #[test]
 fn indexes_are_made_while_others_write() {
     const ROUNDS: u32 = 6;
@@ -89,7 +90,7 @@ fn indexes_are_made_while_others_write() {
         "CREATE TABLE t (id int PRIMARY KEY, k int NOT NULL, n int NOT NULL);
          INSERT INTO t SELECT i, i % 97, 0 FROM generate_series(1, 20000) i",
     );
-    // The column of the new index changes, others change, rows go and come.
+    // The script updates the indexed column and other columns, and deletes and inserts rows.
     let script = "\\set id random(1, 20000)\n\\set k random(1, 97)\n\\set what random(1, 4)\n\\if :what = 1\n\
         UPDATE t SET k = :k WHERE id = :id;\n\\elif :what = 2\nUPDATE t SET n = n + 1 WHERE id = :id;\n\\elif :what = 3\n\
         DELETE FROM t WHERE id = :id;\n\\else\nINSERT INTO t VALUES (:id, :k, 0) ON CONFLICT DO NOTHING;\n\\endif\n";
@@ -106,7 +107,7 @@ fn indexes_are_made_while_others_write() {
         for round in 0..ROUNDS {
             server.psql("CREATE INDEX CONCURRENTLY t_k ON t (k)");
             server.psql("CREATE UNIQUE INDEX CONCURRENTLY t_id_k ON t (id, k)");
-            // One snapshot for both ways.
+            // Use the same snapshot for the index scan and the table scan.
             let differs = server.psql(
                 "BEGIN ISOLATION LEVEL REPEATABLE READ;
                  SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off;
@@ -127,7 +128,7 @@ fn indexes_are_made_while_others_write() {
     });
 }
 
-/// A table that is written anew still has what older snapshots see of it.
+/// A rewritten table keeps the row versions that older snapshots can see.
 #[test]
 fn a_table_moves_under_an_older_snapshot() {
     let dir = scratch_dir("moving");
@@ -135,12 +136,12 @@ fn a_table_moves_under_an_older_snapshot() {
     server.psql("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'old'), (2, 'gone')");
     for rewrite in ["VACUUM FULL t", "CLUSTER t USING t_pkey"] {
         let mut reader = OpenSession::start(&server);
-        // The snapshot is taken, and the table not touched: nothing keeps others from moving it.
+        // Take the snapshot without touching the table, so that no lock prevents other sessions from rewriting it.
         assert_eq!(reader.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;"), "00000");
         server.psql("UPDATE t SET v = 'new' WHERE id = 1; DELETE FROM t WHERE id = 2");
         server.psql(rewrite);
         assert_eq!(server.psql("SELECT id, v FROM t ORDER BY id"), "1|new", "{rewrite}");
-        // Zero rows would be a division by zero.
+        // These queries fail with a division by zero if no rows match.
         let seen = "SELECT 1 / count(*) FROM t WHERE v = 'old'; SELECT 1 / count(*) FROM t WHERE id = 2;";
         assert_eq!(reader.run(seen), "00000", "{rewrite}: the reader has lost what it saw");
         assert_eq!(reader.run("SELECT 1 / (count(*) - 1) FROM t;"), "00000", "{rewrite}");
@@ -149,8 +150,8 @@ fn a_table_moves_under_an_older_snapshot() {
     }
 }
 
-/// Whether a statement has to wait for a lock. What holds it does so until this has returned, so that it is the
-/// timeout that ends the waiting.
+/// Returns whether a statement has to wait for a lock. The holder keeps the lock until this returns, so only the
+/// timeout can end the wait.
 fn would_wait(server: &Server, sql: &str) -> bool {
     match server.try_psql(&format!("SET lock_timeout = '100ms'; {sql}")) {
         Ok(_) => false,
@@ -172,7 +173,8 @@ fn references_hold_on_to_what_they_found() {
     const CHILDREN: usize = 6;
     for parent in 1..=PARENTS {
         server.psql(&format!("INSERT INTO parent VALUES ({parent})"));
-        // Children whose transactions are open: their rows are seen by nobody, the locks on the parent are.
+        // Insert children in open transactions. Their rows are invisible to others, but their locks on the parent take
+        // effect.
         let mut makers: Vec<OpenSession> = (0..CHILDREN).map(|_| OpenSession::start(&server)).collect();
         for maker in &mut makers {
             assert_eq!(maker.run(&format!("BEGIN; INSERT INTO child VALUES ({parent});")), "00000");
@@ -180,7 +182,7 @@ fn references_hold_on_to_what_they_found() {
         let delete = format!("DELETE FROM parent WHERE id = {parent}");
         assert!(would_wait(&server, &delete), "a parent went while its children were made");
         assert!(would_wait(&server, &format!("UPDATE parent SET id = -id WHERE id = {parent}")));
-        // What leaves the key alone does not disturb them.
+        // An update that leaves the key unchanged does not conflict with them.
         server.psql(&format!("UPDATE parent SET note = 'x' WHERE id = {parent}"));
         let last = makers.pop().expect("there are several");
         for (number, mut maker) in makers.into_iter().enumerate() {
@@ -192,7 +194,7 @@ fn references_hold_on_to_what_they_found() {
         let error = server.try_psql(&delete).expect_err("children refer to it");
         assert!(error.contains("violates foreign key constraint"), "{error}");
 
-        // The other way round: a parent that is going is waited for.
+        // The reverse case: an insert waits for a parent that is being deleted.
         server.psql(&format!("DELETE FROM child WHERE p = {parent}"));
         let mut deleter = OpenSession::start(&server);
         assert_eq!(deleter.run(&format!("BEGIN; {delete};")), "00000");

@@ -1,5 +1,5 @@
-//! Sessions that make, change, use and drop the same few objects at random. Many statements fail, but none with an
-//! internal error, and no object is left depending on one that is gone.
+//! Tests sessions that randomly create, alter, use and drop the same few objects. Many statements fail, but none with
+//! an internal error, and no object is left depending on a dropped one.
 
 use redoubt_conformance::{OpenSession, Server, scratch_dir};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 const SESSIONS: u64 = 4;
 const STATEMENTS_PER_SESSION: u64 = 400;
 
-/// `#` and `@` each stand for one of three numbers.
+/// `#` and `@` are each replaced with one of three numbers.
 const STATEMENTS: &[&str] = &[
     "CREATE TABLE t# (id serial PRIMARY KEY, a int)",
     "CREATE TABLE t# (id int PRIMARY KEY DEFAULT 1, a int REFERENCES t@ INITIALLY DEFERRED)",
@@ -34,7 +34,7 @@ const STATEMENTS: &[&str] = &[
     "DROP FUNCTION f# CASCADE",
 ];
 
-/// Runs one session's statements; gives each with its SQLSTATE.
+/// Runs one session's statements, and returns each with its SQLSTATE.
 fn run(server: &Server, seed: u64) -> Vec<(String, String)> {
     let mut session = OpenSession::start(server);
     session.run("SET deadlock_timeout = '20ms'; SET client_min_messages = error;");

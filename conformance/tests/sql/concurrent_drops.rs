@@ -1,4 +1,4 @@
-//! A role or schema is never dropped while an open transaction makes something depend on it.
+//! Tests that a role or schema is never dropped while an open transaction creates a dependency on it.
 
 use crate::isolation::Expect::{Blocks, Ends};
 use crate::isolation::check;

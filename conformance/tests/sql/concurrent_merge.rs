@@ -1,4 +1,4 @@
-//! MERGE with NOT MATCHED BY SOURCE meets rows that another transaction has changed.
+//! Tests MERGE with NOT MATCHED BY SOURCE on rows that another transaction has changed.
 
 use crate::isolation::Expect::{Blocks, Ends};
 use crate::isolation::check;

@@ -1,4 +1,4 @@
-//! What neither their suites nor a script can show of `dblink` and `pg_buffercache`.
+//! Tests behaviour of `dblink` and `pg_buffercache` that neither their own suites nor a script can cover.
 
 use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
 use std::fs;

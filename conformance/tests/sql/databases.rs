@@ -1,10 +1,11 @@
-//! Several databases seen from outside: who is kept out and when, and that copies survive a crash.
+//! Tests multiple databases from a client's point of view: when connections are rejected, and that copies survive a
+//! crash.
 
 use redoubt_conformance::{Server, scratch_dir};
 use std::io::Write;
 use std::process::{Child, Command, Stdio};
 
-/// psql in some database as some user, which prints "in" once it is connected, and stays.
+/// Starts psql in a database. It prints "in" once it is connected, and stays connected.
 fn stay_in(server: &Server, database: &str) -> Child {
     let mut child = Command::new("psql")
         .args(["-X", "-Atq", "-h", "127.0.0.1", "-p", &server.port.to_string(), "-U", "postgres"])
@@ -23,7 +24,7 @@ fn stay_in(server: &Server, database: &str) -> Child {
     child
 }
 
-/// Runs SQL in a database as a user; the rows, or the error.
+/// Runs SQL in a database as a user, and returns the rows or the error.
 fn run(server: &Server, database: &str, user: &str, sql: &str) -> Result<String, String> {
     let output = Command::new("psql")
         .args(["-X", "-Atq", "-v", "ON_ERROR_STOP=1", "-h", "127.0.0.1", "-p", &server.port.to_string()])
@@ -34,7 +35,7 @@ fn run(server: &Server, database: &str, user: &str, sql: &str) -> Result<String,
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
 }
 
-/// A statement must fail with this in its message.
+/// Asserts that a statement failed with a message that contains `expect`.
 fn fails(result: Result<String, String>, expect: &str) {
     let error = result.expect_err(expect);
     assert!(error.contains(expect), "{error}");
@@ -72,7 +73,7 @@ fn who_is_kept_out() {
     server.psql("ALTER ROLE visitor CONNECTION LIMIT 0");
     fails(run(&server, "postgres", "visitor", "SELECT 1"), "too many connections for role \"visitor\"");
     fails(run(&server, "template0", "postgres", "SELECT 1"), "is not currently accepting connections");
-    // What is kept for the role is in force from the next login on; what it asks for itself is stronger.
+    // A role's stored settings apply from its next login. Settings that the session requests itself take precedence.
     server.psql("ALTER ROLE visitor CONNECTION LIMIT -1");
     server.psql("ALTER ROLE visitor SET work_mem TO '7MB'");
     assert_eq!(run(&server, "postgres", "visitor", "SHOW work_mem"), Ok("7MB".into()));
@@ -82,7 +83,7 @@ fn who_is_kept_out() {
     assert_eq!(run(&server, "postgres", "visitor", "SHOW work_mem"), Ok("7MB".into()));
 }
 
-/// What a copy holds is its own, and is there after a crash.
+/// A copied database is independent of its template, and survives a crash.
 #[test]
 fn copies_survive_a_crash() {
     let dir = scratch_dir("databases-crash").join("data");
@@ -108,7 +109,7 @@ fn copies_survive_a_crash() {
     assert_eq!(in_copy(&server, "SELECT filler FROM t WHERE i = 6"), "new");
     server.psql("DROP DATABASE copy");
     assert_eq!(server.psql("SELECT count(*) FROM pg_database WHERE datname = 'copy'"), "0");
-    // What the dropped database had is given to others, which must be whole.
+    // The dropped database's storage is reused by other tables, which must be intact.
     server.psql("CREATE TABLE other (i int)");
     server.psql("INSERT INTO other SELECT * FROM generate_series(1, 20000)");
     assert_eq!(server.psql("SELECT count(*), sum(i) FROM other"), "20000|200010000");

@@ -1,5 +1,6 @@
-//! One seed of each generator, for Redoubt and for PostgreSQL, which have to give the same answers. `make differential`
-//! runs more. Without a network, and with no suite fetched before, the test says SKIPPED and why.
+//! Runs one seed of each generator against Redoubt and PostgreSQL, which must give the same results. `make
+//! differential` runs more seeds. Without a network or a previously fetched suite, the test prints SKIPPED and the
+//! reason.
 
 use redoubt_conformance::generators::{self, OLD_DIRECTORIES, OUR_SETTINGS, Servers};
 use redoubt_conformance::{
@@ -38,7 +39,7 @@ fn types() {
 fn changes() {
     let Some(mut pair) = Pair::of(15) else { return };
     let tally = pair.check("changes", 1, None);
-    // A step that PostgreSQL refuses is left out, so a mistake in a template would go unnoticed.
+    // A step that PostgreSQL rejects is skipped, so without this check a mistake in a template would go unnoticed.
     let kinds = "added column, dropped column, dropped policy, dropped trigger, generated column, index, long values, policy, \
         replaced column, retyped column, storage, strict policy, subscriber, trigger, update, upkeep, wider integer";
     assert_eq!(Vec::from_iter(tally.aged.into_keys()).join(", "), kinds);
@@ -163,7 +164,8 @@ fn check(name: &str) {
     }
 }
 
-/// Also checks that the scripts have reached these events. A mistake in a grammar would fail alike on both servers.
+/// Runs a script generator, and also checks that its scripts triggered the expected events. A mistake in a grammar
+/// would fail identically on both servers.
 fn check_scripts(name: &str, divisor: usize, expected: &[&str]) {
     const SYNTAX_ERROR: &str = "42601";
     let Some(mut pair) = Pair::of(15) else { return };
@@ -197,7 +199,8 @@ impl Pair {
         Some(Pair { suite, theirs, ours, has_replicas: false, switchover_interval: None })
     }
 
-    /// Runs one in `divisor` of the generator's usual cases, in a new directory or a recorded one.
+    /// Runs `1 / divisor` of the generator's usual number of cases, in a new data directory or in one from an earlier
+    /// release.
     fn check(&mut self, name: &str, divisor: usize, directory: Option<&str>) -> Tally {
         let Pair { suite, theirs, ours, has_replicas, switchover_interval } = self;
         theirs.start_fresh().expect("PostgreSQL starts");
@@ -221,10 +224,10 @@ impl Pair {
             tally.different.iter().map(|(case, what)| format!("{what}\n  {case}")).collect();
         assert!(different.is_empty(), "{name}: {}\n{}", different.join("\n"), ours.log_tail(40));
         assert!(tally.total() >= generator.cases / divisor, "{tally:?}");
-        // Statements that nobody answers would prove nothing.
+        // Statements that fail on both servers would prove nothing.
         assert!(tally.same > (tally.total() - tally.unordered) * 3 / 4, "{tally:?}");
         assert!(tally.unordered <= generator.cases / 2, "{tally:?}");
-        // As when a replica hangs until the statement's timeout.
+        // A comparison is skipped when, for example, a replica hangs until the statement's timeout.
         let unanswered = tally.on_replicas.get("not compared").copied().unwrap_or(0);
         assert!(
             unanswered <= tally.on_replicas.get("after a commit").map_or(0, |same| same / 4),

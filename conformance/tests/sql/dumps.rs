@@ -1,4 +1,4 @@
-//! Dumps between PostgreSQL and a cluster of its version, by PostgreSQL's programs.
+//! Tests dumps between PostgreSQL and a Redoubt cluster of the same version, using PostgreSQL's programs.
 
 use redoubt_conformance::{
     Suite, Target, project_path, readable_copy, redoubt_binary, scratch_dir, shown, unused_port,
@@ -14,7 +14,8 @@ fn run(suite: &Suite, server: &Target, program: &str, arguments: &[&str]) -> Str
     String::from_utf8_lossy(&output.stdout).into()
 }
 
-/// Makes a schema on both servers, and moves PostgreSQL's here and back. All four dumps are the same. Gives PostgreSQL, then Redoubt.
+/// Creates a schema on both servers, and restores PostgreSQL's dump into Redoubt and back. All four dumps must be
+/// equal. Returns the PostgreSQL server, then the Redoubt server.
 fn round_trip(suite: &Suite, name: &str) -> [Target; 2] {
     let home = scratch_dir(name);
     let copy = readable_copy(suite, &home).expect("a copy of the suite");

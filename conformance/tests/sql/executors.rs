@@ -1,12 +1,12 @@
-//! Queries of PostgreSQL's suite in both executors: the answers agree. `make conformance EXECUTOR=datafusion` does it for
-//! the whole suite; here are the files that DataFusion runs most of. Without a network, and with no suite fetched
-//! before, the test says SKIPPED and why.
+//! Runs queries from PostgreSQL's suite in both executors, and checks that the results agree. `make conformance
+//! EXECUTOR=datafusion` does this for the whole suite; this test uses the files where DataFusion runs the most queries.
+//! Without a network or a previously fetched suite, the test prints SKIPPED and the reason.
 
 use redoubt_conformance::{
     BothExecutors, Run, Suite, Target, redoubt_binary, say_skipped, scratch_dir, unused_port,
 };
 
-/// Of the schedule, in its order; the first makes the tables.
+/// The suite files to run, in schedule order. The first one creates the tables.
 const FILES: [&str; 10] = [
     "test_setup",
     "create_index",

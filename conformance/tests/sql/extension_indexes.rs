@@ -1,12 +1,13 @@
-//! The indexes of `cube`, `bloom` and the types of `vector` against sequential scans, and updating `vector`.
+//! Compares the indexes of `cube`, `bloom` and the `vector` types with sequential scans, and tests updating the
+//! `vector` extension.
 
 use redoubt_conformance::{Server, scratch_dir};
 
 const BY_INDEX: &str = "SET enable_seqscan = off; SET enable_sort = off";
 const BY_TABLE: &str = "SET enable_indexscan = off; SET enable_bitmapscan = off";
 
-/// Compares the queries' answers after the indexes are built, and after changes, a vacuum and a crash. `setup` makes a table
-/// `t` with its indexes, and a function `row_for(id)`.
+/// Compares the queries' results with and without indexes: after the indexes are built, and after changes, a vacuum and
+/// a crash. `setup` creates a table `t` with its indexes, and a function `row_for(id)`.
 pub(crate) fn check(name: &str, setup: &str, columns: &str, queries: &[String]) -> Server {
     let compare = |server: &Server| {
         let all = |settings: &str, prefix: &str| {
@@ -64,7 +65,7 @@ fn cubes_of_mixed_dimensions() {
     );
     let server = check("indexes-cube", setup, "c", &queries);
 
-    // Each row fits into an entry, but the box around all of them fits into no page.
+    // Each row fits in an index entry, but the bounding box of all rows does not fit in a page.
     let columns = [0, 1, 2, 3, 4, 5]
         .map(|at| format!("cube(array_fill(hashint4(id + {at}), ARRAY[1 + 99 * (id % 6 = {at})::int]))"));
     let refused = server.try_psql(&format!("CREATE INDEX ON t USING gist ({})", columns.join(", ")));
@@ -85,7 +86,7 @@ fn bloom_filters_of_changing_parameters() {
     assert!(!plan.contains("Rows Removed"), "the signatures rule out every row: {plan}");
 }
 
-/// The searches are wide enough to be exact.
+/// The search parameters are large enough for the results to be exact.
 #[test]
 fn vectors_of_each_type() {
     let mut setup = "CREATE EXTENSION vector; ALTER ROLE postgres SET hnsw.ef_search = 1000;
@@ -159,7 +160,7 @@ fn untyped_arguments_mean_vector() {
     assert!(refused.as_ref().is_err_and(|error| error.contains("not unique")), "{refused:?}");
 }
 
-/// PostgreSQL believes such classes, so it cannot say what is right.
+/// PostgreSQL trusts such operator classes, so it cannot serve as the reference here.
 #[test]
 fn an_index_does_not_answer_for_an_operator_that_its_code_was_not_written_for() {
     let server = Server::start(&scratch_dir("users-classes").join("data"));

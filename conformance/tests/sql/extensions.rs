@@ -1,4 +1,5 @@
-//! Extensions beyond what a script can show: dumps, restarts, binary formats, `pg_stat_statements`, what is not built.
+//! Tests extension behaviour that a script cannot cover: dumps, restarts, binary formats, `pg_stat_statements` and
+//! unimplemented features.
 
 use redoubt_conformance::{Server, pgbench, scratch_dir, unused_port};
 use std::process::Command;
@@ -32,13 +33,13 @@ pub(super) fn client(program: impl AsRef<std::ffi::OsStr>, server: &Server) -> C
     command
 }
 
-/// Without the lines that have a random key.
+/// Returns pg_dump's output, without the lines that contain a random key.
 pub(super) fn dump(server: &Server) -> String {
     let dump = succeed(&mut client("pg_dump", server));
     dump.split_inclusive('\n').filter(|line| !line.contains("restrict ")).collect()
 }
 
-/// Each statement is as `pg_dump` prints it, but for white space.
+/// Each statement is written as `pg_dump` prints it, except for white space.
 const OBJECTS: &[&str] = &[
     "CREATE EXTENSION IF NOT EXISTS file_fdw WITH SCHEMA public",
     "CREATE TYPE public.pair AS ( a integer, b text )",
@@ -107,7 +108,7 @@ fn values_survive_a_crash_a_dump_and_binary_copy() {
     }
 }
 
-/// PostgreSQL over OpenSSL 3 lacks Blowfish, so no script has it. This is the cipher's vector for zeros.
+/// PostgreSQL with OpenSSL 3 lacks Blowfish, so no script covers it. This is the cipher's all-zeros test vector.
 #[test]
 fn blowfish_gives_its_known_answer() {
     let server = Server::start(&scratch_dir("extensions-blowfish").join("data"));
@@ -148,7 +149,7 @@ fn vector_indexes_keep_the_rows_of_concurrent_writers_through_a_crash() {
 #[test]
 fn what_is_not_built_says_so() {
     let server = Server::start(&scratch_dir("extensions-missing").join("data"));
-    // Migrations that start together.
+    // Simulate migrations that start at the same time.
     std::thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| server.psql(INSTALL_ALL));
@@ -231,7 +232,7 @@ fn statements_of_routines_are_counted_apart() {
     assert_eq!(server.psql(nested), expected.join("\n"));
 }
 
-/// PostgreSQL's index misses both: it compares distances as `float8`, and loses NaN.
+/// PostgreSQL's index gets both cases wrong: it compares distances as `float8`, and loses NaN.
 #[test]
 fn an_order_by_distance_is_that_of_a_sort() {
     let server = Server::start(&scratch_dir("extensions-distance").join("data"));

@@ -1,4 +1,5 @@
-//! Where `postgres_fdw` sends less than PostgreSQL's does, so that no script recorded there can show it.
+//! Tests cases where Redoubt's `postgres_fdw` pushes down less than PostgreSQL's, so that no script recorded on
+//! PostgreSQL can cover them.
 
 use redoubt_conformance::{Server, scratch_dir};
 
@@ -25,7 +26,7 @@ fn remote_work_changes_no_answer() {
     let server = Server::start(&scratch_dir("foreign").join("data"));
     server.psql(&SCHEMA.replace("$port", &server.port.to_string()));
     for (sql, expected) in [
-        // The local declaration decides the order, whatever the remote column's collation or type is.
+        // The local column definition determines the order, regardless of the remote column's collation or type.
         ("SELECT name FROM t ORDER BY name LIMIT 1", "B"),
         ("SELECT min(name), min(mood), count(*) FILTER (WHERE name < 'a') FROM t", "B|high|1"),
         ("UPDATE t SET mood = 'low' WHERE mood = 'high' RETURNING id", "2"),
@@ -43,15 +44,15 @@ fn remote_work_changes_no_answer() {
              MOVE c; SAVEPOINT s; MOVE c; ROLLBACK TO s; FETCH c; COMMIT",
             "t",
         ),
-        // Sorted rows outlast the savepoint of the first fetch.
+        // Sorted rows survive a rollback of the savepoint in which they were first fetched.
         (
             "BEGIN; DECLARE c CURSOR FOR SELECT digits FROM retyped ORDER BY 1;
              SAVEPOINT s; MOVE c; ROLLBACK TO s; FETCH c; COMMIT",
             "10",
         ),
-        // A condition that can fail does not see the rows that a policy hides.
+        // A condition that can fail is not evaluated on rows that a policy hides.
         ("SET ROLE pg_read_all_data; SELECT id FROM guarded WHERE 1 / (id - 2) = 1", "3"),
-        // Nor does it see those that a cheaper local condition removes.
+        // Such a condition is also not evaluated on rows that a cheaper local condition removes.
         ("SELECT id FROM t WHERE name COLLATE \"en-x-icu\" >= 'c' AND 1 / (id - 2) = 1", "3"),
         ("SELECT id FROM t GROUP BY id HAVING min(id)::text <> '2' AND 1 / (min(id) - 2) + 1 = 2", "3"),
         (

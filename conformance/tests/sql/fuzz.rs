@@ -1,6 +1,6 @@
-//! Damaged input for each of our own parsers: any answer will do but a crash, a hang or an internal error.
+//! Fuzzes each of Redoubt's own parsers. Any response is acceptable except a crash, a hang or an internal error.
 //!
-//! Valid samples from `conformance/fuzz` are mutated under a seed. `make fuzz` sets `FUZZ_SEEDS=a..b`.
+//! Valid samples from `conformance/fuzz` are mutated with a seeded generator. `make fuzz` sets `FUZZ_SEEDS=a..b`.
 
 mod archive;
 mod ldap;
@@ -10,9 +10,9 @@ use redoubt_conformance::raw_client::{Message, RawClient, message};
 use redoubt_conformance::{Server, scratch_dir};
 use std::collections::BTreeMap;
 
-/// Mutations of each sample under one seed.
+/// The number of mutations of each sample per seed.
 const ROUNDS: usize = 40;
-/// What parsers stumble over, separated by blanks.
+/// Tokens that often trip up parsers, separated by spaces.
 const TEXT_PIECES: &str = "0 -1 2147483647 -2147483648 4294967296 9223372036854775807 -9223372036854775808 \
     99999999999999999999 1e308 1e-400 NaN infinity NULL é 😀 \\ \\u \\x \" ' ( ) [ ] { } , . : ; - + * / $ % \n \r \t";
 const BINARY_PIECES: [i32; 8] = [0, 1, -1, -2, i32::MAX, i32::MIN, 0x7FFF, 0x1000_0000];
@@ -21,9 +21,9 @@ struct Fuzzer {
     server: Server,
     client: RawClient,
     state: u64,
-    /// Whether an error tells of a fault in the server.
+    /// Returns whether an error indicates a bug in the server.
     is_internal: fn(&str) -> bool,
-    /// One input for each way of failing.
+    /// One example input for each distinct failure.
     findings: BTreeMap<String, String>,
 }
 
@@ -56,7 +56,7 @@ impl Fuzzer {
         (self.state >> 33) as usize % bound.max(1)
     }
 
-    /// Drops, repeats, replaces or inserts units, or cuts the rest off.
+    /// Deletes, repeats, replaces or inserts elements of the sample, or truncates it.
     fn mutate<T: Clone>(&mut self, sample: &[T], pieces: &[Vec<T>]) -> Vec<T> {
         let mut units = sample.to_vec();
         for _ in 0..=self.below(3) {
@@ -77,7 +77,7 @@ impl Fuzzer {
         units
     }
 
-    /// The units of a text are its words, its numbers and all other characters.
+    /// Mutates a text, treating each word, each number and each other character as one element.
     fn mutate_text(&mut self, sample: &[u8]) -> Vec<u8> {
         let class = |byte: &u8| [byte.is_ascii_alphabetic(), byte.is_ascii_digit(), !byte.is_ascii()];
         let units: Vec<_> =
@@ -92,7 +92,8 @@ impl Fuzzer {
         self.mutate(sample, &pieces)
     }
 
-    /// The sample itself must be accepted, or its mutations would not reach far.
+    /// Sends a sample and its mutations. The sample itself must be accepted, or its mutations would exercise little
+    /// code.
     fn try_out(
         &mut self,
         sample: &[u8],
@@ -135,7 +136,8 @@ fn parse(sql: &[u8]) -> Vec<u8> {
     message(b'P', &[b"\0", sql, b"\0\0\0"].concat())
 }
 
-/// Runs a query of one parameter, whose result comes in the other format.
+/// Builds the messages that run a query with one parameter. The result is requested in the opposite format (text or
+/// binary).
 fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
     let (format, length) = (u8::from(is_binary), (value.len() as u32).to_be_bytes());
     let bind = [&[0, 0, 0, 1, 0, format, 0, 1][..], &length, value, &[0, 1, 0, 1 - format]].concat();
@@ -149,7 +151,7 @@ fn with_parameter(sql: &str, value: &[u8], is_binary: bool) -> Vec<u8> {
     .concat()
 }
 
-/// Statements are parsed, analyzed and planned, never run.
+/// Statements are parsed, analyzed and planned, but never run.
 #[test]
 fn sql() {
     Fuzzer::run("fuzz-sql", |fuzzer| {
@@ -159,7 +161,7 @@ fn sql() {
     });
 }
 
-/// Bodies are compiled, never run.
+/// Function bodies are compiled, but never run.
 #[test]
 fn plpgsql() {
     let head = b"CREATE OR REPLACE FUNCTION f(n int) RETURNS SETOF int LANGUAGE plpgsql AS $body$";
@@ -211,7 +213,7 @@ fn copy() {
     });
 }
 
-/// A damaged message may end its connection.
+/// A malformed message is allowed to end its connection.
 #[test]
 fn wire() {
     let sample =

@@ -1,4 +1,4 @@
-//! Many rows at once into a GIN index.
+//! Tests batched insertion of many rows into a GIN index.
 
 use crate::plans::blocks;
 use redoubt_conformance::{Server, scratch_dir};
@@ -15,7 +15,7 @@ fn entries_share_their_descents_and_are_there_for_whoever_looks() {
              AS 'BEGIN RETURN count(*) FROM t WHERE a @> ARRAY[n]; END'"
     ));
     assert_eq!(server.psql("SELECT DISTINCT found(k) FROM generate_series(0, 99) k"), "500");
-    // Each leaves dead entries for the next, beside long lists of live ones.
+    // Each round leaves dead entries for the next one, next to long posting lists of live entries.
     for _ in 0..4 {
         let read = blocks(&server, "BEGIN;", &format!("{ROWS}(1, 300) i"));
         assert!(read < 3000, "{read} blocks for 3,000 entries");

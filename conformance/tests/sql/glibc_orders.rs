@@ -1,4 +1,4 @@
-//! New databases sort as PostgreSQL does with glibc. The expected orders are those of `strcoll`.
+//! Tests that new databases sort like PostgreSQL with glibc. The expected orders come from `strcoll`.
 
 use redoubt_conformance::{Server, scratch_dir};
 
@@ -7,7 +7,7 @@ const SINCE_2_28: &str =
 const BEFORE_2_28: &str =
     "😀|11|1-1|12a|1-2a|$5|a|_a|a_|Æon|afar|anna|ann.lee|apple|Apple|côte|coté|Dean|de Wit|_zone|еще|ёж|中";
 
-/// With any warnings and errors, and `|` between rows.
+/// Runs SQL and returns psql's output, including any warnings and errors, with `|` between rows.
 fn answer(server: &Server, database: &str, sql: &str) -> String {
     let output = server.psql_command().args(["-qAt", "-d", database, "-c", sql]).output().expect("psql runs");
     String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).trim().replace('\n', "|")
@@ -92,7 +92,7 @@ fn citext_jsonb_and_ranges_follow_the_database() {
     server.assert_integrity();
 }
 
-/// The first field of each type has the database's order, and the second that of code points.
+/// The first field of each type uses the database's collation, and the second uses code point order.
 #[test]
 fn fields_of_keys_and_range_bounds_keep_their_own_orders() {
     let server = Server::start(&scratch_dir("glibc-fields").join("data"));

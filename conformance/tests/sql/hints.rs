@@ -1,4 +1,4 @@
-//! `pg_hint_plan`: each kind of hint changes the plan as it says, and no row.
+//! Tests `pg_hint_plan`: each kind of hint changes the plan as specified, and never the result.
 
 use redoubt_conformance::raw_client::{Message, RawClient};
 use redoubt_conformance::{Server, scratch_dir, unused_port};
@@ -55,7 +55,7 @@ impl Session {
         self.rows(sql).join("\n")
     }
 
-    /// The message and the detail of each notice.
+    /// Runs SQL, and returns the message and detail of each notice.
     fn notices(&mut self, sql: &str) -> String {
         let answer = self.answer(sql);
         let notices = answer.iter().filter(|message| message.kind == b'N');
@@ -63,7 +63,8 @@ impl Session {
             .join("\n")
     }
 
-    /// Checks that hints give a plan with these texts in this order, and leave the rows as they are. Returns the plan.
+    /// Checks that the hints produce a plan containing `expected` in order, and do not change the rows. Returns the
+    /// plan.
     fn check(&mut self, hints: &str, query: &str, expected: &[&str]) -> String {
         let plan = self.plan(&format!("/*+ {hints} */ EXPLAIN {query}"));
         let mut rest = plan.as_str();
@@ -89,7 +90,7 @@ impl Session {
         self.check(hint, query, &[]);
     }
 
-    /// Whether statements that look up a key of `a` read the whole table instead.
+    /// Returns whether statements that look up a key of `a` use a sequential scan instead of the index.
     fn scans_whole(&mut self, sql: &str) -> bool {
         let scans = "SELECT pg_stat_get_xact_numscans('a'::regclass)";
         self.rows("BEGIN");
@@ -100,7 +101,7 @@ impl Session {
         before != after
     }
 
-    /// The rows of a statement that is sent by Parse, Bind and Execute, without a name.
+    /// Runs an unnamed statement through Parse, Bind and Execute, and returns its rows.
     fn extended(&mut self, sql: &str) -> Vec<String> {
         self.client.send(b'P', &[b"\0".as_slice(), sql.as_bytes(), b"\0\0\0".as_slice()].concat());
         self.client.send(b'B', &[0; 8]);
@@ -206,7 +207,7 @@ fn leading_chooses_the_order_and_the_sides() {
     session.check("Leading(((a b) c))", THREE, &[" on a ", " on b ", " on c "]);
     session.check("Leading((c (b a)))", THREE, &[" on c ", " on b ", " on a "]);
     session.check("Leading((b (a c)))", THREE, &[" on b ", " on a ", " on c "]);
-    // A join hint counts only where its join is made.
+    // A join hint applies only if the plan contains that join.
     session.check("Leading(a c b) MergeJoin(a c) HashJoin(a b c)", THREE, &["Hash Join", "Merge Join"]);
     session.check(
         "Leading((c a))",
@@ -306,7 +307,7 @@ fn the_report_sorts_hints_by_what_has_become_of_them() {
             .any(|answer| answer.kind == b'E' && answer.error().contains(message))
     );
     session.rows(&format!("SET pg_hint_plan.parse_messages = debug1; {REPORTING}"));
-    // The third run of a text would come from the plan cache.
+    // The third run of a query text would normally come from the plan cache.
     for _ in 0..4 {
         assert_eq!(
             session.notices(&format!("/*+ IndexScan(a) SeqScan(z) Rows(a) seqscan( a ) */ {BY_KEY}")),
@@ -334,7 +335,7 @@ fn hints_reach_prepared_statements_views_and_routines() {
     ] {
         assert!(session.scans_whole(sql), "{sql}");
     }
-    // Custom plans, the generic plan, and cached texts that differ only in their hints.
+    // Covers custom plans, the generic plan, and cached query texts that differ only in their hints.
     for id in 1..8 {
         assert!(session.scans_whole(&format!("EXECUTE q({id})")));
         for (hint, is_whole) in [("", false), ("/*+ SeqScan(a) */", true), ("/*+ BitmapScan(a) */", false)] {
@@ -422,7 +423,7 @@ fn geqo_is_on_and_a_trailing_escape_is_an_index_probe() {
     assert_eq!(session.rows(r"SELECT count(*) FROM pg_class WHERE relname LIKE 'fold\'"), ["0"]);
 }
 
-/// Release 0.5.0 took them for custom settings.
+/// Release 0.5.0 treated these as custom settings, and so accepted any value.
 #[test]
 fn invalid_settings_stand_for_the_defaults() {
     let mut session = Session::without_extension("settings", &["-c", "pg_hint_plan.enable_hint=maybe"]);

@@ -1,11 +1,11 @@
-//! GIN and BRIN indexes that are built, written, vacuumed and read at the same time, and after a crash.
+//! Tests GIN and BRIN indexes while they are concurrently built, written, vacuumed and read, and after a crash.
 
 use redoubt_conformance::{OpenSession, Server, scratch_dir};
 
 const WRITERS: usize = 3;
 const ROUNDS: usize = 25;
 
-/// `agree` asks through an index and by a scan under one snapshot, and fails if the answers differ.
+/// The procedure `agree` runs a query by index and by table scan under one snapshot, and fails if the results differ.
 const SETUP: &str = "
     CREATE TABLE t (id serial, writer int, tags int[]);
     CREATE INDEX t_gin ON t USING gin (tags);

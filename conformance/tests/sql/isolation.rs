@@ -1,8 +1,8 @@
-//! Several sessions at once: what each of them sees, waits for and is refused.
+//! Tests concurrent sessions: what each one sees, when it waits and when it fails.
 //!
-//! A scenario is a list of steps, each by one session. A step may end as told, or block until a later one
-//! lets it go: whether it is blocked is asked of the server (`pg_blocking_pids`), not guessed from the
-//! time that has passed. The outcomes are PostgreSQL 15.18's.
+//! A scenario is a list of steps, each run by one session. A step either finishes with the expected output, or blocks
+//! until a later step releases it. Blocking is detected with `pg_blocking_pids`, not inferred from elapsed time. The
+//! expected outcomes come from PostgreSQL 15.18.
 
 use redoubt_conformance::{Server, scratch_dir};
 use std::io::{BufRead, BufReader, Write};
@@ -10,25 +10,25 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, Instant};
 
-/// How long a step may neither end nor block before the test fails.
+/// The test fails if a step neither finishes nor blocks within this time.
 const STEP_LIMIT: Duration = Duration::from_secs(60);
-/// Follows the output of each step.
+/// The line printed after the output of each step.
 const MARK: &str = "--step done--";
 
-/// One psql, fed step by step.
+/// A psql process that receives one step at a time.
 struct Session {
     child: Child,
     input: ChildStdin,
     output: Receiver<String>,
     pid: i32,
-    /// Output of the step so far.
+    /// The output of the current step so far.
     lines: Vec<String>,
 }
 
 impl Session {
     fn open(server: &Server) -> Session {
         let mut command = server.psql_command();
-        // Errors go where the rows go, with their SQLSTATE.
+        // Errors are printed to the same stream as rows, with their SQLSTATE.
         command.args(["-Atq", "-v", "VERBOSITY=verbose"]);
         let shell = format!("exec {} 2>&1", shell_words(&command));
         let mut child = std::process::Command::new("sh")
@@ -60,7 +60,7 @@ impl Session {
         writeln!(self.input, "{sql};\n\\echo {MARK}").expect("psql reads its input");
     }
 
-    /// The step's output, if it has ended.
+    /// Returns the step's output, if the step has finished.
     fn poll(&mut self) -> Option<String> {
         loop {
             match self.output.try_recv() {
@@ -92,13 +92,13 @@ impl Drop for Session {
     }
 }
 
-/// The command as a shell would read it.
+/// Quotes a command for the shell.
 fn shell_words(command: &std::process::Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
     words.map(|word| format!("'{}'", word.to_string_lossy())).collect::<Vec<_>>().join(" ")
 }
 
-/// Rows separated by blanks; of an error its first line.
+/// Formats a step's output as its rows separated by spaces, or as the first line of its error.
 fn outcome(lines: &[String]) -> String {
     let error = lines.iter().find(|line| line.contains("ERROR:"));
     match error {
@@ -107,16 +107,17 @@ fn outcome(lines: &[String]) -> String {
     }
 }
 
-/// What a step comes to.
+/// The expected outcome of a step.
 pub(crate) enum Expect {
-    /// It ends with this output.
+    /// The step finishes with this output.
     Ends(&'static str),
-    /// It blocks.
+    /// The step blocks.
     Blocks,
 }
 use Expect::{Blocks, Ends};
 
-/// One step: session, statement, outcome, and which blocked session it lets go, with what output.
+/// One step: the session, the statement, the expected outcome, and optionally a blocked session that the step releases,
+/// with that session's output.
 type Step = (usize, &'static str, Expect, Option<(usize, &'static str)>);
 
 pub(crate) fn check(name: &str, server: &Server, setup: &str, steps: &[Step]) {
@@ -572,7 +573,7 @@ fn two_renamings_both_reach_a_view() {
             (0, "BEGIN; ALTER TABLE a RENAME TO c", Ends(""), None),
             (1, "ALTER TABLE b RENAME TO d", Ends(""), None),
             (0, "COMMIT; BEGIN; ALTER TABLE c ADD z int", Ends(""), None),
-            // A definition locks what it reads, so that it is bound to the columns that stay.
+            // Creating a definition locks the tables that it reads, so that it is bound to the columns that remain.
             (1, "CREATE FUNCTION f() RETURNS bool RETURN EXISTS (TABLE c)", Blocks, None),
             (0, "COMMIT", Ends(""), Some((1, ""))),
             (0, "SELECT count(*) FROM v", Ends("0"), None),

@@ -1,4 +1,5 @@
-//! What earlier releases took and PostgreSQL does not, so that no script recorded there can show it.
+//! Tests SQL that earlier releases accepted but PostgreSQL rejects, so that no script recorded on PostgreSQL can cover
+//! it.
 
 use redoubt_conformance::raw_client::RawClient;
 use redoubt_conformance::{Server, project_path, scratch_dir};
@@ -76,7 +77,7 @@ fn a_loop_that_may_commit_may_drop_the_table_that_it_reads() {
                 "{begin}DO $$ DECLARE n int; total int := 0; BEGIN
                      FOR n IN SELECT noted(a) FROM t LOOP total := total + n; {}; END LOOP; ASSERT total = 465;
                  END $$",
-                // Behind another statement, the block cannot commit.
+                // After another statement in the same message, the DO block cannot commit.
                 if begin.is_empty() { body.into() } else { body.replace("COMMIT", "CALL idle()") }
             ));
             assert_eq!(
@@ -177,7 +178,7 @@ fn only_the_last_statement_returns_rows_if_an_earlier_one_does_not_fit() {
     assert_eq!(server.psql(whole_rows), "(3,4)");
 }
 
-/// `scripts/strict.out` has PostgreSQL's refusals of the same statements.
+/// `scripts/strict.out` has PostgreSQL's errors for the same statements.
 #[test]
 fn what_strict_mode_refuses_is_accepted_by_default() {
     let server = Server::start(&scratch_dir("leniency").join("data"));

@@ -1,4 +1,4 @@
-//! What statements answer, through real clients.
+//! Tests the results of SQL statements, using real clients.
 
 mod administration;
 mod beside_ddl;

@@ -1,5 +1,5 @@
-//! Columns that USING merges, in the cases for which PostgreSQL cannot record an answer: it refuses the query, or prints a
-//! definition that means something else. `scripts/merged_columns.sql` has the other cases.
+//! Tests columns merged by USING, in the cases where no expected output can be recorded on PostgreSQL: it rejects the
+//! query, or prints a definition with a different meaning. `scripts/merged_columns.sql` has the other cases.
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
@@ -55,7 +55,7 @@ fn a_definition_avoids_the_bare_name_where_that_means_another_column() {
     }
 }
 
-/// The views hold the trees that releases up to 0.5.0 stored for these queries.
+/// The views contain the same query trees that releases up to 0.5.0 stored for these queries.
 #[test]
 fn a_side_still_stands_for_its_merged_column_unless_the_server_is_strict() {
     for server in servers("merged-sides") {
@@ -76,7 +76,7 @@ fn a_side_still_stands_for_its_merged_column_unless_the_server_is_strict() {
         server.psql(
             "CREATE POLICY p ON b USING (k IN (SELECT k FROM i JOIN fixed USING (k) GROUP BY fixed.k))",
         );
-        // If the earlier rules refuse a query too, the error is PostgreSQL's.
+        // If the rules of earlier releases also reject a query, the error is the same as PostgreSQL's.
         let error = server.try_psql("SELECT k, fixed.ctid FROM i JOIN fixed USING (k) GROUP BY fixed.k");
         assert!(error.is_err_and(|error| error.contains("column \"i.k\" must appear")));
     }

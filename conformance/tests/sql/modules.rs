@@ -1,4 +1,4 @@
-//! `wal2json` and `pgaudit` beside Debian's builds of them.
+//! Compares `wal2json` and `pgaudit` with Debian's builds of them.
 
 mod pgaudit;
 mod wal2json;
@@ -26,7 +26,7 @@ fn redoubt(major: u32) -> Server {
     Server::start_with(&scratch_dir("modules").join("data"), unused_port(), &Vec::from_iter(arguments))
 }
 
-/// What psql prints for a script, with its notices and errors.
+/// Runs a script, and returns psql's output including notices and errors.
 fn output_of(port: u16, script: &str) -> String {
     let dir = scratch_dir("modules-script");
     fs::write(dir.join("sql"), script).expect("written");

@@ -1,5 +1,5 @@
-//! What PostgreSQL cannot be asked about orders: libc's locales, versions, the second executor, refusals, and how far
-//! a search of vectors goes.
+//! Tests sort order behaviour that cannot be compared with PostgreSQL: libc locales, collation versions, the second
+//! executor, unsupported orders, and the extent of vector searches.
 
 use redoubt_conformance::{Server, scratch_dir};
 

@@ -1,4 +1,4 @@
-//! Joins and groupings by partition keys. The generator `partitions` compares their answers with PostgreSQL's.
+//! Tests partitionwise joins and aggregation. The `partitions` generator compares their results with PostgreSQL's.
 
 use redoubt_conformance::{Server, scratch_dir};
 

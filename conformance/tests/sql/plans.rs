@@ -1,14 +1,14 @@
-//! The planner's cases in `conformance/plans`. Each is a paragraph: comments, a query, and its plan.
+//! Runs the planner test cases in `conformance/plans`. Each case is a paragraph of comments, a query and its plan.
 //!
-//! A comment `-- switch: SETTING` says that the plan must differ with that setting off, and the rows must not.
-//! `UPDATE_EXPECT=1` writes the plans as they are now.
+//! A comment `-- switch: SETTING` means that turning the setting off must change the plan, but not the rows.
+//! `UPDATE_EXPECT=1` rewrites the expected plans.
 
 use redoubt_conformance::generators::SWITCHES_QUERY;
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 use std::fs;
 
 const FILES: [&str; 3] = ["scans", "joins", "subqueries"];
-/// EXPLAIN does not show when a value is read.
+/// A setting whose effect is not visible in plans, because EXPLAIN does not show when a value is read.
 const LATE_VALUES: &str = "redoubt.enable_late_values";
 
 #[test]
@@ -107,7 +107,7 @@ fn a_query_samples_only_a_part_of_a_large_catalog() {
     assert!((5000..7000).contains(&plans[0]["Plan"]["Plan Rows"].as_u64().unwrap()), "{output}");
 }
 
-/// PostgreSQL goes on running such a plan.
+/// PostgreSQL keeps running such a plan without checking the privilege.
 #[test]
 fn a_kept_plan_checks_the_privilege_to_call_an_inlined_function() {
     let server = Server::start(&scratch_dir("plans").join("data"));
@@ -122,7 +122,7 @@ fn a_kept_plan_checks_the_privilege_to_call_an_inlined_function() {
     assert_eq!(Vec::from_iter(output.lines()), ["t", "f"]);
 }
 
-/// PostgreSQL 15 takes the dropped column for a NULL, and divides while planning.
+/// PostgreSQL 15 treats the dropped column as NULL, and evaluates the division while planning.
 #[test]
 fn folding_keeps_the_answers_of_releases() {
     let server = Server::start(&scratch_dir("plans").join("data"));

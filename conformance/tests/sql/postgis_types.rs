@@ -1,4 +1,5 @@
-//! What the script `postgis_types` cannot compare with PostGIS's output: limits, mixed collections and dumps.
+//! Tests the cases that the script `postgis_types` cannot compare with PostGIS's output: limits, mixed collections and
+//! dumps.
 
 use redoubt_conformance::{Server, Suite, say_skipped, scratch_dir, start_postgis, unused_port};
 
@@ -76,7 +77,7 @@ fn boundary_node_rules_count_the_lines_that_end_at_a_point() {
     }
 }
 
-/// PostGIS also takes the crossing for an inner point, unless the line has a vertex there.
+/// PostGIS also treats the crossing as an interior point, unless the line has a vertex there.
 #[test]
 fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
     let server = start();
@@ -89,7 +90,7 @@ fn the_end_of_a_line_is_boundary_where_the_line_passes_through_it() {
     }
 }
 
-/// Such polygons are not valid, but common. The answers are PostGIS's.
+/// Such polygons are invalid, but common. The expected results come from PostGIS.
 #[test]
 fn a_spike_of_a_polygon_is_boundary() {
     let server = start();
@@ -104,7 +105,7 @@ fn a_spike_of_a_polygon_is_boundary() {
     }
 }
 
-/// PostGIS rounds that crossing, and then misses the overlap.
+/// PostGIS rounds the crossing point, and then misses the overlap.
 #[test]
 fn lines_overlap_also_where_one_crosses_itself() {
     let server = start();
@@ -126,12 +127,12 @@ fn points_along_a_line_or_a_curve_are_triangulated() {
         );
         assert_eq!(server.psql(&counts).trim(), expected, "{y}");
     }
-    // Too many for quadratic time.
+    // This line has too many points for a quadratic algorithm to finish.
     let line = "ST_Segmentize('LINESTRING(0 0,500000 0)'::geometry, 1)";
     assert_eq!(server.psql(&format!("SELECT ST_NPoints(ST_DelaunayTriangles({line}))")).trim(), "0");
 }
 
-/// B-trees, hash indexes and hash partitions hold on to these.
+/// Stored B-trees, hash indexes and hash partitions depend on this order and these hashes.
 #[test]
 fn values_keep_their_order_and_their_hashes() {
     let server = start();

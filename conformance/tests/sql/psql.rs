@@ -1,4 +1,4 @@
-//! psql as a person uses it: Ctrl-C and the TAB key.
+//! Tests interactive use of psql: Ctrl-C and tab completion.
 
 use redoubt_conformance::{Server, scratch_dir};
 use std::io::{Read, Write};
@@ -6,14 +6,14 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-/// How long anything may take before the test fails.
+/// The timeout for anything that must eventually happen.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn start(name: &str) -> Server {
     Server::start(&scratch_dir(name).join("data"))
 }
 
-/// psql on a terminal of its own (`script` makes it).
+/// A psql process on its own pseudo-terminal, which `script` creates.
 struct Terminal {
     child: std::process::Child,
     input: std::process::ChildStdin,
@@ -52,7 +52,7 @@ impl Terminal {
         self.input.flush().expect("psql reads");
     }
 
-    /// Waits until a text has appeared since the last keys.
+    /// Waits until `text` appears in the output since the last keys were typed.
     fn shows(&mut self, text: &str) {
         while !self.seen.contains(text) {
             match self.output.recv_timeout(LIMIT) {
@@ -65,7 +65,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _gone = self.child.kill();
         let _reaped = self.child.wait();
     }
@@ -109,7 +109,7 @@ fn tab_completes_names() {
     ] {
         terminal.type_keys(keys);
         terminal.shows(shows);
-        // The line is thrown away, and a fresh prompt answers.
+        // Discard the line, and check that a new query works.
         terminal.type_keys("\u{15}SELECT 'next';\n");
         terminal.shows("(1 row)");
         terminal.shows("postgres=#");

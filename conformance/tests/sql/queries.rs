@@ -1,16 +1,16 @@
-//! Queries through psql whose answers were wrong once, or would be if something basic broke.
+//! Regression and smoke tests: queries that once gave wrong results, or would if something basic broke.
 
 use redoubt_conformance::{Server, scratch_dir};
 
-/// Expectations taken from PostgreSQL 15.18.
+/// The expected results come from PostgreSQL 15.18.
 #[test]
 fn answers() {
     let server = Server::start(&scratch_dir("queries").join("data"));
     server.psql("CREATE TABLE t (a int NOT NULL, b text)");
     server.psql("INSERT INTO t VALUES (1,'one'),(2,NULL),(3,'three'),(5,'five')");
     let check = |sql: &str, expect: &str| assert_eq!(server.psql(sql), expect, "{sql}");
-    // A sort kept what was wanted above it, not what its own projection reads: every group showed one
-    // group's aggregates.
+    // Regression: a sort kept the columns needed by its parent instead of those that its own projection reads, so every
+    // group showed the aggregates of a single group.
     check("SELECT a % 2, max(a), count(*), sum(a) FROM t GROUP BY 1 ORDER BY 1", "0|2|1|2\n1|5|3|9");
     check("SELECT x.a, y.b FROM t x LEFT JOIN t y ON x.a = y.a + 1 ORDER BY 1", "1|\n2|one\n3|\n5|");
     check(
@@ -26,7 +26,7 @@ fn answers() {
     );
 }
 
-/// PostgreSQL 15 computes the subquery for some row of the group instead, so no script has this.
+/// PostgreSQL 15 instead evaluates the subquery for an arbitrary row of the group, so no script covers this.
 #[test]
 fn a_subquery_is_null_where_it_is_not_grouped_by() {
     let server = Server::start(&scratch_dir("grouped_subquery").join("data"));
@@ -49,7 +49,7 @@ fn a_long_list_of_rows_is_joined() {
     }
 }
 
-/// PostgreSQL 15 loses rows of an outer join to `(x = ANY ('{}')) IS FALSE`, so no script has this.
+/// PostgreSQL 15 loses rows of an outer join with the condition `(x = ANY ('{}')) IS FALSE`, so no script covers this.
 #[test]
 fn the_planner_reasons_about_null_as_the_evaluator_computes() {
     let server = Server::start(&scratch_dir("null-reasoning").join("data"));

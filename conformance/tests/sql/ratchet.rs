@@ -1,13 +1,14 @@
-//! What passes of PostgreSQL's suites must go on passing: the files and specs that
-//! `conformance/passing/` lists are run again, with `redoubt.strict` on. Without a network, and with no suite
-//! fetched before, the test says SKIPPED and why.
+//! Checks that the passing parts of PostgreSQL's suites keep passing. Reruns the files and specs listed in
+//! `conformance/passing/`, with `redoubt.strict` on. Without a network or a previously fetched suite, the test prints
+//! SKIPPED and the reason.
 
 use redoubt_conformance::{
     Contrib, FileRun, PostgisSuite, Run, Suite, Target, project_path, redoubt_binary, say_skipped,
     scratch_dir, unused_port,
 };
 
-/// What passes. A version that has a file `slice` runs only what that names, except in `make ratchet`.
+/// Returns the tests that are listed as passing. If the version has a `slice` file, only the tests named there are
+/// returned, except in `make ratchet`.
 fn listed(suite: &Suite, name: &str) -> Vec<String> {
     let mut passing = lines(&suite.results().join("passing").join(name));
     let slice = suite.results().join("slice");
@@ -31,7 +32,7 @@ fn start(suite: &Suite, database: &str) -> Run {
         .unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Why a run is not a pass, if it is not.
+/// Returns the reason why a run failed, or `None` if it passed.
 fn fault(run: &FileRun) -> Option<String> {
     let what = match (run.crashed, run.hung, run.passed) {
         (true, _, _) => format!("crashes the server:\n{}", run.log),
@@ -57,7 +58,7 @@ fn check_suites(major: u32) {
     let mut faults = Vec::new();
     let mut regression = start(&suite, "regression");
     let (scheduled, files) = (suite.files().expect("the schedule"), listed(&suite, "files"));
-    // They make tables and types that listed files use, and are run whether they pass or not.
+    // These files create tables and types that the listed files use, so they are run whether or not they pass.
     let prerequisites = lines(&suite.results().join("prerequisites"));
     for name in scheduled.iter().filter(|name| prerequisites.contains(name) || files.contains(name)) {
         let run = regression.file(name).unwrap_or_else(|error| panic!("{name}: {error}"));

@@ -1,4 +1,5 @@
-//! A row that is joined to UNION ALL, and changed by another transaction while the statement waits for it.
+//! Tests the recheck of a row that is joined to a UNION ALL, and that another transaction changes while the statement
+//! waits for it.
 
 use crate::isolation::Expect::{Blocks, Ends};
 use crate::isolation::check;
@@ -15,7 +16,7 @@ const PLANS: [&str; 3] = [
     "SET enable_nestloop = off; SET enable_hashjoin = off",
 ];
 
-/// Statements, and PostgreSQL's answers if `t.k` changes from 1 to 2.
+/// Statements, and PostgreSQL's results when `t.k` changes from 1 to 2.
 const CASES: &[(&str, &str)] = &[
     ("SELECT t.k, v FROM t LEFT JOIN u USING (k) FOR UPDATE OF t", "2|20"),
     ("SELECT t.k, v FROM t LEFT JOIN u ON u.k = t.k - 1 FOR UPDATE OF t", "2|10"),
@@ -31,7 +32,7 @@ const CASES: &[(&str, &str)] = &[
     ("UPDATE t SET n = v FROM u WHERE u.k = t.k RETURNING n", "20"),
     ("DELETE FROM t WHERE k IN (SELECT k FROM u) RETURNING k", "2"),
     ("DELETE FROM t WHERE NOT EXISTS (SELECT FROM u WHERE u.k = t.k - 1) RETURNING k", ""),
-    // The first union's new row changes the partner in the second.
+    // The first union's new row changes which row of the second union matches.
     (
         "SELECT u.v, w.v FROM t LEFT JOIN u ON u.k = t.k - 1 JOIN u w ON w.k = coalesce(u.k, 5) FOR UPDATE OF t",
         "10|10",
@@ -40,7 +41,7 @@ const CASES: &[(&str, &str)] = &[
         "SELECT u.v, w.v FROM t LEFT JOIN u ON u.k = t.k - 1 LEFT JOIN u w ON w.k = coalesce(u.k, 5) FOR UPDATE OF t",
         "10|10",
     ),
-    // Tables and other subqueries keep their row.
+    // Tables and other subqueries keep the row that originally matched.
     (
         "SELECT t.k, c FROM t LEFT JOIN (SELECT k, coalesce(v, 0) c FROM a) s ON s.k = t.k * 2 - 1 FOR UPDATE OF t",
         "2|",
@@ -48,7 +49,7 @@ const CASES: &[(&str, &str)] = &[
     ("SELECT t.k, v FROM t LEFT JOIN (TABLE a UNION TABLE b) s USING (k) FOR UPDATE OF t", "2|"),
 ];
 
-/// PostgreSQL gives the first partner twice.
+/// Cases with several matching rows. PostgreSQL returns the first match twice.
 const SEVERAL_PARTNERS: &[(&str, &str)] = &[
     ("SELECT v FROM t JOIN u ON u.k / 2 = t.n + 1 ORDER BY v FOR UPDATE OF t", "20 30"),
     ("SELECT v FROM t, LATERAL (SELECT n UNION ALL SELECT n + 1) s(v) FOR UPDATE OF t", "0 1"),

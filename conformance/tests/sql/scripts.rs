@@ -1,8 +1,8 @@
-//! SQL scripts through psql, compared with what PostgreSQL 15.18 printed for them.
+//! Runs SQL scripts through psql, and compares the output with that of PostgreSQL 15.18.
 //!
-//! `conformance/scripts/<topic>.sql` is fed to `psql -X -a -q`; `<topic>.out` is PostgreSQL's output, errors
-//! included. Each script runs against a server and data directory of its own. `SCRIPT=topic` selects one.
-//! A first line `-- start: ARGUMENTS` is for the server.
+//! `conformance/scripts/<topic>.sql` is fed to `psql -X -a -q`; `<topic>.out` is PostgreSQL's output, including errors.
+//! Each script gets its own server and data directory. `SCRIPT=topic` selects one script. A first line of the form `--
+//! start: ARGUMENTS` gives arguments for the server.
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::fs;
@@ -24,7 +24,7 @@ fn scripts() -> Vec<PathBuf> {
     scripts
 }
 
-/// The output of psql over a script, standard error mixed in where it occurred.
+/// Runs a script and returns psql's output, with stderr interleaved where it occurred.
 fn run(script: &Path, settings: &[&str]) -> String {
     let name = script.file_stem().expect("a script has a name").to_string_lossy().into_owned();
     let scratch = scratch_dir(&format!("{name}-{}", settings.len()));
@@ -44,12 +44,12 @@ fn run(script: &Path, settings: &[&str]) -> String {
     command.current_dir(dir).arg("-aqf").arg(script).stdout(output).stderr(errors);
     let status = command.status().expect("psql is installed");
     assert!(status.success(), "{name}: psql ended with {status}\n{}", server.log_tail());
-    // Messages name the script by the path that psql was given.
+    // Messages refer to the script by the path that was passed to psql.
     let text = String::from_utf8_lossy(&fs::read(&file).expect("psql wrote its output")).into_owned();
     text.replace(&format!("{}/", dir.display()), "")
 }
 
-/// Deals the scripts out to tests of these names, which run side by side.
+/// Distributes the scripts among tests with the given names, which run in parallel.
 macro_rules! parts {
     ($($name:ident)*) => {
         const PARTS: &[&str] = &[$(stringify!($name)),*];
@@ -76,13 +76,13 @@ fn rechecking_every_row_and_looking_ahead_change_no_answer() {
         TOPICS.split(' ').any(|topic| script.file_stem().is_some_and(|stem| stem == topic))
     };
     check(scripts().into_iter().filter(is_chosen).collect(), SETTINGS);
-    // Only a volatile call shows the second pass.
+    // Only a volatile function call reveals that the row was evaluated a second time.
     let server = Server::start_with(&scratch_dir("recheck-all").join("data"), unused_port(), SETTINGS);
     server.psql("CREATE SEQUENCE s; CREATE TABLE t AS SELECT 0 AS n");
     assert_eq!(server.psql("UPDATE t SET n = nextval('s') RETURNING n"), "2");
 }
 
-/// PostgreSQL 18 prints the same for these.
+/// PostgreSQL 18 gives the same output for these scripts.
 #[test]
 fn tables_with_a_past_answer_alike_on_18() {
     const TOPICS: [&str; 2] = ["moved_expressions.sql", "unread_values.sql"];
@@ -90,7 +90,7 @@ fn tables_with_a_past_answer_alike_on_18() {
     check(scripts().into_iter().filter(is_chosen).collect(), &["--postgres-version", "18"]);
 }
 
-/// PostgreSQL 18 prints the same for these.
+/// PostgreSQL 18 gives the same output for these scripts.
 #[test]
 fn statements_end_alike_on_18() {
     const TOPICS: [&str; 3] = ["ddl_beside_statements.sql", "loop_batches.sql", "statements_left_early.sql"];

@@ -1,4 +1,4 @@
-//! Sequences and `kill -9`: no value is handed out twice.
+//! Tests that a sequence never returns the same value twice, even across `kill -9`.
 
 use redoubt_conformance::{OpenSession, Server, scratch_dir};
 use std::collections::HashMap;
@@ -8,11 +8,11 @@ use std::thread;
 
 const CLIENTS: usize = 4;
 const ROUNDS: usize = 6;
-/// Values handed out to all clients before the server is killed.
+/// The total number of values that the clients receive before the server is killed.
 const BEFORE_KILL: u64 = 300;
 
-/// Takes values until the server is gone. Some in transactions that are taken back: a value counts once the client has
-/// been told of the end of its transaction, whichever way that went (decision 16).
+/// Fetches sequence values until the server dies, some of them in transactions that are rolled back. A value counts
+/// once the end of its transaction has been acknowledged to the client, whether by commit or rollback (decision 16).
 fn take(server: &Server, client: usize, taken: &AtomicU64) -> Vec<i64> {
     let mut session = OpenSession::start(server);
     let mut values = Vec::new();

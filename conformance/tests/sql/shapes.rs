@@ -1,4 +1,4 @@
-//! Geometry that cannot be computed, or not in reasonable time, ends its statement and nothing else.
+//! Tests that geometry which cannot be computed, or not in reasonable time, fails only its own statement.
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 
@@ -29,7 +29,7 @@ fn impossible_geometry_is_refused_and_endless_work_is_cancelled() {
     }
 }
 
-/// Time in the square of these sizes would be many minutes.
+/// A quadratic algorithm would take many minutes at these sizes.
 #[test]
 fn many_parts_and_many_namespaces_take_no_quadratic_time() {
     let server = Server::start(&scratch_dir("shapes").join("data"));
@@ -63,7 +63,7 @@ fn large_geometry_stays_within_the_memory_limit() {
         // A million triangles.
         (r"ST_NPoints(ST_GeomFromTWKB('\x0600c0843d' || decode(repeat('01040000020000020000', 1000000), 'hex')))", None),
         ("length(ST_Summary((repeat('GEOMETRYCOLLECTION(', 198) || 'MULTIPOINT(' || repeat('EMPTY,', 1000000) || '0 0' || repeat(')', 199))::geometry))", None),
-        // A comb, each of whose teeth is as long as the whole.
+        // A comb shape, in which each tooth spans the full width.
         ("ST_Area(ST_Union(ST_MakePolygon(ST_AddPoint(ST_AddPoint(ST_MakeLine(ST_Point((i + 1) / 2 % 2 + 1e-9, i / 2) ORDER BY i), ST_Point(-1, 0)), ST_Point(1e-9, 0))),
             ST_MakeEnvelope(-2, -1, 2, 60000))) FROM generate_series(0, 99999) i", Some("240004")),
     ] {
@@ -74,7 +74,7 @@ fn large_geometry_stays_within_the_memory_limit() {
         }
         let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).expect("the server runs");
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-        // The peak includes the program's own pages.
+        // The peak includes the pages of the executable itself.
         assert!(peak.and_then(|kb| kb.parse::<u64>().ok()).expect("its peak") < 2 * LIMIT_KB, "{call}: {status}");
     }
 }

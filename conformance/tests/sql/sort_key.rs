@@ -1,4 +1,4 @@
-//! Measures how a server sorts geometries. PostGIS's answers are what our sort key is derived from.
+//! Measures how a server sorts geometries. Redoubt's sort key is derived from PostGIS's results for these queries.
 
 use redoubt_conformance::{Server, say_skipped, scratch_dir, start_postgis};
 
@@ -6,30 +6,31 @@ const SET_UP: &str = "CREATE EXTENSION postgis;
     CREATE TABLE probes AS SELECT n, hashint4(n) / 2 ^ 31 * 170 x, hashint4(-n) / 2 ^ 31 * 80 y FROM generate_series(1, 24) n";
 
 const MEASUREMENTS: [(&str, &str); 5] = [
-    // The way through a square of evenly spaced numbers is Hilbert's curve. This tells its orientation.
+    // A square grid of evenly spaced points is sorted along a Hilbert curve. This query finds the curve's orientation.
     (
         "SELECT string_agg(i || '' || j, ' ' ORDER BY ST_Point(1 + i / 4.0, 1 + j / 4.0))
          FROM generate_series(0, 3) i, generate_series(0, 3) j",
         "00 01 11 10 20 30 31 21 22 32 33 23 13 12 02 03",
     ),
-    // It runs through the bits of a number: the sign first, then the exponent.
+    // The curve runs over the bits of each coordinate: the sign first, then the exponent.
     (
         "SELECT string_agg(i || ',' || j, ' ' ORDER BY ST_Point(i, j))
          FROM unnest('{-2,-1,1,2}'::int[]) i, unnest('{-2,-1,1,2}'::int[]) j",
         "1,1 1,2 2,2 2,1 -1,1 -2,1 -2,2 -1,2 -1,-1 -2,-1 -2,-2 -1,-2 2,-2 2,-1 1,-1 1,-2",
     ),
-    // A shape stands where the center of its box would.
+    // A shape sorts at the center of its bounding box.
     (
         "SELECT array_agg(n ORDER BY ST_Expand(ST_Point(x, y), n)) = array_agg(n ORDER BY ST_Point(x, y)) FROM probes",
         "t",
     ),
-    // The systems with an order of their own.
+    // The reference systems that have their own sort order.
     (
         "SELECT string_agg(srid::text, ' ' ORDER BY srid) FROM spatial_ref_sys
          WHERE (SELECT array_agg(n ORDER BY ST_Point(x, y, srid)) <> array_agg(n ORDER BY ST_Point(x, y)) FROM probes)",
         "3395 3857 4326",
     ),
-    // For each, the smallest rectangle around the origin that gives its order when laid over that square.
+    // For each of these systems, the smallest rectangle around the origin that reproduces its order when mapped onto
+    // the square of the first query.
     (
         "SELECT string_agg(concat_ws(' ', srid, w, h), ', ' ORDER BY srid)
          FROM (VALUES (3395, 1e5), (3857, 1e5), (4326, 1)) systems (srid, unit), LATERAL (

@@ -1,11 +1,12 @@
-//! PostGIS's indexes against table scans, and its geography and reference systems against PostGIS.
+//! Compares spatial indexes with table scans, and compares geography and reference systems with PostGIS.
 
 mod oracle;
 
 use crate::extension_indexes::check;
 use redoubt_conformance::{Server, scratch_dir};
 
-/// Values of every dimension, with empty ones and NULLs. On the globe, half of them crowd around a pole or the date line.
+/// A table with values of every dimension, including empty values and NULLs. Half of the geography values are clustered
+/// around a pole or the date line.
 const TABLE: &str = "CREATE EXTENSION postgis; CREATE TABLE t (id int, g geometry, e geography);
     CREATE FUNCTION row_for(id int) RETURNS t IMMUTABLE LANGUAGE sql AS $$
         SELECT id, (ARRAY[ST_Point(x, y), ST_PointZ(x, y, id % 9), ST_PointM(x, y, id % 9), ST_PointZM(x, y, 1, id % 9), 'POINT EMPTY',
@@ -25,7 +26,8 @@ const PLACES: [&str; 5] = [
     "'POLYGON((170 -20, -170 -20, -170 20, 170 20, 170 -20))'::geography",
 ];
 
-/// `$` stands for each operand. The low fill factor makes trees of three levels.
+/// Compares an index with a table scan, substituting each operand for `$`. The low fill factor produces trees with
+/// three levels.
 fn check_index(index: &str, operands: &[&str], conditions: &str, distances: &[&str]) {
     let searches =
         conditions.split("; ").map(|condition| format!("SELECT count(*), sum(id) FROM t WHERE {condition}"));
@@ -65,7 +67,7 @@ fn the_other_classes_find_what_a_scan_finds() {
 #[test]
 fn a_dump_has_the_users_reference_systems_and_no_others() {
     let server = Server::start(&scratch_dir("reference-systems").join("data"));
-    // The second SRID is built in here, and free in PostGIS.
+    // The second SRID is built into Redoubt, but unused in PostGIS.
     server.psql(
         "CREATE EXTENSION postgis;
          INSERT INTO spatial_ref_sys (srid, proj4text) VALUES (990001, '+proj=eqc +R=1'), (9377, '+proj=eqc +R=2')",

@@ -1,4 +1,4 @@
-//! The texts and groups of `pg_stat_statements`. The expected files are PostgreSQL's output.
+//! Tests how `pg_stat_statements` displays and groups statements. The expected files are PostgreSQL's output.
 
 use redoubt_conformance::{Server, project_path, scratch_dir, unused_port};
 

@@ -1,11 +1,11 @@
-//! Temporary tables go with their session, however it ends.
+//! Tests that temporary tables are dropped when their session ends, however it ends.
 
 use redoubt_conformance::{Server, scratch_dir};
 use std::io::Write;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-/// How long the end of a session may take to show.
+/// How long it may take for the end of a session to become visible.
 const LIMIT: Duration = Duration::from_secs(30);
 
 const LEFT: &str = "SELECT count(*) FROM pg_class WHERE relpersistence = 't'";
@@ -15,7 +15,7 @@ const MAKE: &str = "CREATE TEMP TABLE t (a serial PRIMARY KEY, b text);
     CREATE TABLE made AS SELECT count(*) AS rows FROM v;
 ";
 
-/// A psql that has made temporary objects and stays connected.
+/// Starts a psql session that creates temporary objects and stays connected.
 fn session_with_tables(server: &Server) -> Child {
     let mut psql = server.psql_command().arg("-q").stdin(Stdio::piped()).spawn().expect("psql is installed");
     psql.stdin.as_mut().expect("it was asked for").write_all(MAKE.as_bytes()).expect("psql reads");

@@ -1,4 +1,4 @@
-//! What a statement costs does not depend on objects that it has nothing to do with. The cost is counted in blocks.
+//! Tests that the cost of a statement, counted in blocks, does not depend on unrelated objects.
 
 use redoubt_conformance::{OpenSession, Server, scratch_dir, unused_port};
 use std::time::{Duration, Instant};
@@ -7,14 +7,14 @@ fn start(name: &str, setting: &str) -> Server {
     Server::start_with(&scratch_dir(name).join("data"), unused_port(), &["-c", setting])
 }
 
-/// Runs a statement for each `%1$s` from 1 to `count`.
+/// Runs a statement `count` times, replacing `%1$s` with each number from 1 to `count`.
 fn repeat(server: &Server, count: u32, statement: &str) {
     server.psql(&format!(
         "DO $$ BEGIN FOR i IN 1..{count} LOOP EXECUTE format('{statement}', i); END LOOP; END $$"
     ));
 }
 
-/// The blocks that a new session uses for some statements, once the caches are warm.
+/// Returns the number of blocks that a new session accesses for the statements, once the caches are warm.
 fn blocks(server: &Server, statements: &str) -> u64 {
     let so_far = || -> u64 {
         let query = "SELECT pg_stat_get_db_blocks_fetched(oid) FROM pg_database WHERE datname = 'postgres'";
@@ -97,7 +97,7 @@ fn autovacuum_looks_at_what_has_changed() {
     let used = lookups() - before;
     assert!((1..TABLES).contains(&used), "{used} blocks of the index of pg_class");
 
-    // Only the last of them has two rows.
+    // Only the last of these tables has two rows.
     server.psql("ALTER SYSTEM SET autovacuum_analyze_threshold = 1");
     server.psql("SELECT pg_reload_conf()");
     await_analyze(&format!("quiet_{TABLES}"));
@@ -122,7 +122,7 @@ fn a_concurrent_refresh_fails_only_after_changes_that_it_does_not_see() {
     }
     assert_eq!(server.psql("SELECT array_agg(id ORDER BY id) FROM v"), "{1,2,4}");
 
-    // A snapshot that sees no rows of the view has none that could be mixed with its own.
+    // If the snapshot sees no rows of the view, there are no old rows to mix with those of its own refresh.
     server.psql(&format!("DELETE FROM t; {REFRESH} INSERT INTO t VALUES (5)"));
     assert_eq!(session.run("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t;"), "00000");
     server.psql(REFRESH);

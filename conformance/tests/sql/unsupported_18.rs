@@ -1,4 +1,4 @@
-//! What PostgreSQL 18 does and a cluster of 18 cannot is refused by name.
+//! Tests that unsupported PostgreSQL 18 features fail with an error that names the feature.
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 

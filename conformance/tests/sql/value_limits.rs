@@ -1,9 +1,9 @@
-//! Values that would outgrow their limit, or the server's memory, end their statement and nothing else.
+//! Tests that a value which would exceed its size limit, or the server's memory, fails only its own statement.
 
 use redoubt_conformance::{Server, scratch_dir, unused_port};
 use std::process::Command;
 
-/// Statements that ask for many gigabytes, and what they are told.
+/// Statements that need many gigabytes, and their expected errors.
 const CASES: &[(&str, &str)] = &[
     ("DO 'declare s int[] := array[1]; begin loop s := s || s; end loop; end'", "out of memory"),
     ("DO 'declare s int[] := array[1]; begin s[130000000] := 1; end'", "out of memory"),
@@ -18,7 +18,7 @@ const CASES: &[(&str, &str)] = &[
     ("DO 'declare j jsonb; begin loop j := jsonb_build_array(j); end loop; end'", "stack depth"),
 ];
 
-/// What the server may take on top of what it has when it has started.
+/// The memory that the server may use in addition to its usage after startup.
 const ROOM_BYTES: u64 = 600 << 20;
 
 #[test]
@@ -34,13 +34,13 @@ fn a_value_too_large_ends_only_its_statement() {
         let capped = Command::new("prlimit").args(["--pid", &server.pid().to_string(), &limit]).status();
         assert!(capped.expect("prlimit is installed").success());
         let error = server.try_psql(statement).expect_err(statement);
-        // Memory that the allocator has kept may carry a string as far as its own limit.
+        // Memory retained by the allocator may let a string grow until it hits the maximum value size instead.
         assert!(error.contains(message) || error.contains("invalid memory alloc"), "{statement}: {error}");
     }
     assert!(server.is_ready(), "{}", server.log_tail());
 }
 
-/// Each of these would take about 1 GB, and is within every other limit.
+/// Statements that would each use about 1 GB, and are within every other limit.
 const GREEDY: &[&str] = &[
     "SELECT length(repeat('x', 500000000))",
     "SELECT cardinality(array_fill(1, array[40000000]))",
@@ -80,7 +80,7 @@ fn sessions_share_one_memory_budget() {
     let peak_kb = status
         .lines()
         .find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse::<u64>().ok());
-    // The peak includes the program's own pages.
+    // The peak includes the pages of the executable itself.
     assert!(peak_kb.expect("its peak") < 2 * LIMIT_KB, "{status}");
 }
 
@@ -102,7 +102,8 @@ fn long_chains_in_a_tsquery() {
     }
 }
 
-/// Runs a statement of `n` parts, each of which knows its number, the one before and the one after.
+/// Returns a DO block that builds and runs a statement of `n` parts. Each part is formatted with its own number, the
+/// previous one and the next one.
 fn generated(head: &str, part: &str, n: u32, tail: &str) -> String {
     let parts =
         format!("SELECT string_agg(format('{part}', i, i - 1, i + 1), '') FROM generate_series(1, {n}) i");
@@ -166,7 +167,7 @@ fn nothing_deep_overflows_the_stack() {
             expect,
         );
     }
-    // From the top, so that no view is deep when it is made.
+    // Link the views from the top down, so that no view is deeply nested when it is created.
     server.psql(&generated("", "CREATE VIEW v%s AS SELECT 1 AS a; ", 2501, ""));
     server.psql(&generated("", "CREATE OR REPLACE VIEW v%s AS SELECT a FROM v%3$s OFFSET 0; ", 2500, ""));
     check("TABLE v1310", "1");

@@ -9,7 +9,7 @@ use std::path::Path;
 
 const GOLDEN_FILE: &str = "conformance/stored_names.txt";
 
-/// Enums whose variants are stored or shown through `Debug`: the file, and the name of the enum.
+/// Enums whose variants are stored or displayed through `Debug`, as pairs of a file and an enum name.
 const SHOWN_BY_DEBUG: &[(&str, &str)] = &[
     ("src/import/journal.rs", "Record"),
     ("src/import/journal.rs", "Phase"),
@@ -23,14 +23,14 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
-/// The fields that a line declares: the words before a single colon.
+/// Returns the fields that a line declares, which are the words before a single colon.
 fn fields(line: &str) -> Vec<&str> {
     let mut parts = Vec::from_iter(line.split(": "));
     parts.pop();
     parts.into_iter().filter_map(|part| words(part).last()).collect()
 }
 
-/// The serde attributes that change a stored name or the shape around it.
+/// Returns the line's serde attribute, if it changes a stored name or the structure around it.
 fn naming_attribute(line: &str) -> Option<&str> {
     let arguments = line.strip_prefix("#[serde(")?.strip_suffix(")]")?;
     words(arguments)
@@ -38,7 +38,7 @@ fn naming_attribute(line: &str) -> Option<&str> {
         .then_some(arguments)
 }
 
-/// The variants and fields of the type whose attributes or header begin at `lines[0]`, in order.
+/// Returns the variants and fields, in order, of the type whose attributes or header begin at `lines[0]`.
 fn members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     let indentation = |line: &str| line.len() - line.trim_start().len();
     let depth = indentation(lines[0]);
@@ -62,7 +62,7 @@ fn members<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     names
 }
 
-/// A line for each type of the product that has stored names: its top directory, then those names.
+/// Returns one line for each non-test type that has stored names: its top-level directory, followed by those names.
 fn stored_names() -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for path in tracked("*.rs") {
@@ -89,7 +89,7 @@ fn stored_names() -> BTreeSet<String> {
     let nodes = read(Path::new(QUERY_TREE_NODES));
     let calls =
         nodes.lines().skip_while(|line| !line.starts_with("structs!")).filter(|line| line.starts_with(' '));
-    // A type's name begins a line of the first level, and unstored fields follow a semicolon.
+    // A type's name begins a line at the first indentation level, and fields that are not stored follow a semicolon.
     let mut is_stored = true;
     let mut names = Vec::new();
     for line in calls {

@@ -1,5 +1,5 @@
-//! `make growth`: everyday jobs at their usual size and at ten times that, and the questions that tools ask of the
-//! catalogs, timed beside PostgreSQL. `conformance/growth/README.md` has the options and the format of the jobs.
+//! `make growth`: times everyday jobs at their usual size and at ten times that size, and the catalog queries that
+//! tools send, against PostgreSQL. `conformance/growth/README.md` describes the options and the format of the jobs.
 
 mod memory;
 mod others;
@@ -13,10 +13,11 @@ use std::time::{Duration, Instant};
 const JOBS: &str = include_str!("../../../growth/jobs.sql");
 const INTROSPECTION: &str = include_str!("../../../growth/introspection.sql");
 
-/// How many times PostgreSQL's time a job may take at ten times its size, and a question to the catalogs.
+/// The maximum ratio of Redoubt's time to PostgreSQL's: for a job at ten times its size, and (below) for a catalog
+/// query.
 const JOB_BAR: f64 = 3.0;
 const INTROSPECTION_BAR: f64 = 2.0;
-/// A question counts with the best of this many times, and so does a job that is over its bar the first time.
+/// A catalog query is scored by the best of this many runs. So is a job that exceeds its limit in the first run.
 const TRIES: usize = 3;
 
 struct Options {
@@ -25,7 +26,7 @@ struct Options {
     limit_s: f64,
     /// If set, only the jobs that grow in rows are run, at this size and under a memory limit.
     rows: Option<u64>,
-    /// Of servers that run already: PostgreSQL's and Redoubt's.
+    /// The ports of PostgreSQL and Redoubt, in that order, if the servers are already running.
     ports: Option<[u16; 2]>,
 }
 
@@ -44,11 +45,11 @@ struct Job {
     name: &'static str,
     n: f64,
     set_up: Vec<String>,
-    /// What follows the set-up. In `others.sql` it cleans up.
+    /// The statements that follow the set-up. In `others.sql` they are the clean-up.
     timed: Vec<String>,
 }
 
-/// Seconds and sorted rows, or why there are none.
+/// The elapsed seconds and the sorted result rows, or an error message.
 type Outcome = Result<(f64, Vec<String>), String>;
 
 fn main() -> ExitCode {
@@ -175,7 +176,7 @@ fn summarize(verdicts: &[bool]) -> bool {
     passed == verdicts.len() && passed > 0
 }
 
-/// Prints a job's line and says whether it passes.
+/// Prints a job's result line and returns whether the job passes.
 fn report<const SIZES: usize>(
     job: &Job,
     n: u64,
@@ -210,7 +211,7 @@ fn report<const SIZES: usize>(
 struct Database {
     client: RawClient,
     port: u16,
-    /// The sessions that `\open` has added.
+    /// The idle sessions opened by `\open`.
     idle: Vec<RawClient>,
     n: u64,
     limit_s: f64,
@@ -262,7 +263,7 @@ impl Database {
     }
 }
 
-/// Opens a session that waits for an answer well beyond the limit of a job.
+/// Opens a session whose read timeout is well above the time limit of a job.
 fn connect(port: u16, limit_s: f64) -> Result<RawClient, String> {
     let open = || {
         let stream = TcpStream::connect(("127.0.0.1", port))?;

@@ -1,14 +1,14 @@
-//! The memory that Redoubt takes for a job, and jobs whose rows exceed its memory limit.
+//! Measures the memory that Redoubt uses for a job, and runs jobs whose data exceeds its memory limit.
 
 use crate::{Database, JOBS, Job, Options, Outcome, ask, parse};
 
-/// No statement of a job may take more at ten times its size.
+/// The maximum memory that any statement may use when its job runs at ten times the usual size.
 pub(crate) const BAR_MB: f64 = 128.0;
 /// The settings of the server for `--rows`.
 pub(crate) const LIMITED_SERVER: &[&str] =
     &["redoubt.verify_plans=off", "redoubt.memory_limit=300MB", "shared_buffers=32MB"];
 
-/// Runs a job, and adds the peak of its largest statement to `peaks_mb`. The set-up counts too.
+/// Runs a job and appends the highest peak memory of its statements, including the set-up, to `peaks_mb`.
 pub(crate) fn measure(port: u16, job: &Job, n: u64, options: &Options, peaks_mb: &mut Vec<f64>) -> Outcome {
     const PEAK: &str =
         "SELECT peak_statement_bytes / 2 ^ 20 FROM redoubt_session_memory() WHERE pid = pg_backend_pid()";
@@ -19,7 +19,7 @@ pub(crate) fn measure(port: u16, job: &Job, n: u64, options: &Options, peaks_mb:
     Ok(outcome)
 }
 
-/// Runs each job that grows in rows at this size, and says which have finished.
+/// Runs each job that scales by row count with `rows` rows, and returns for each whether it finished.
 pub(crate) fn run_beyond_limit(options: &Options, port: u16, rows: u64) -> Vec<bool> {
     println!("{:48}{:>10}{:>12}", format!("{rows} rows"), "seconds", "peak in MB");
     let finishes = |job: &Job| {

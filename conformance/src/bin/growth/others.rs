@@ -1,16 +1,16 @@
-//! Small jobs beside n and 10 n things that they have nothing to do with. Redoubt is compared with itself.
+//! Times small jobs in a database with n and with 10 n unrelated objects. Redoubt is compared only with itself.
 
 use crate::{Database, Job, Options, parse};
 
 const OTHERS: &str = include_str!("../../../growth/others.sql");
 const SMALL_JOBS: &str = include_str!("../../../growth/small.sql");
 
-/// A small job may take so many times as long beside ten times as many other things.
+/// The maximum slowdown of a small job when there are ten times as many unrelated objects.
 const BAR: f64 = 2.0;
-/// A small job counts with the best of so many runs, since one wait for a core takes longer than the job.
+/// A small job is scored by the best of this many runs, because a single wait for a CPU takes longer than the job.
 const RUNS: usize = 50;
 
-/// Prints a line for each kind of other things and each small job, and says which of them pass.
+/// Prints a line for each kind of unrelated object and each small job, and returns for each whether it passes.
 pub(crate) fn compare(options: &Options, port: u16) -> Result<Vec<bool>, String> {
     let (jobs, mut verdicts) = (parse(SMALL_JOBS), Vec::new());
     for others in parse(OTHERS).iter().filter(|others| options.chooses(others)) {

@@ -1,13 +1,14 @@
-//! What happens to a table in its life.
+//! The templates of the steps that age a table.
 //!
-//! In templates `{a|b}` is one of its alternatives and `#` a random number. A template is about one column, and its
-//! hole says which may be drawn (`table.rs` has the classes): `<any>`, `<written>`, `<new>` and so on. `<type>`, `<short>`
-//! and `<long>` are that column's type and values. `<some>` chooses a few rows of `x` by their `<key>`.
+//! In a template, `{a|b}` is a random alternative and `#` a random number. Each template works on one column, and its
+//! placeholder determines which columns qualify (`table.rs` defines the classes): `<any>`, `<written>`, `<new>` and so
+//! on. `<type>` is that column's type, and `<short>` and `<long>` are values for it. `<some>` selects a few rows of `x`
+//! by their `<key>`.
 
-/// Steps of one kind.
+/// A kind of ageing step, with its templates.
 pub(in crate::generators) struct Kind {
     pub name: &'static str,
-    /// How often it is drawn, relative to the others.
+    /// How often this kind is chosen, relative to the others.
     pub weight: usize,
     pub effect: Effect,
     pub templates: &'static [&'static str],
@@ -15,16 +16,16 @@ pub(in crate::generators) struct Kind {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::generators) enum Effect {
-    /// Reads or writes rows, as either role. If PostgreSQL refuses, Redoubt has to.
+    /// The step reads or writes rows, as either role. If it fails in PostgreSQL, it must fail in Redoubt too.
     Rows,
-    /// Adds or drops a column, which a subscriber has to do too.
+    /// The step adds or drops a column, so the subscriber has to do the same.
     Columns,
-    /// May change values in a way that no subscriber can follow.
+    /// The step may change values in a way that is not replicated to a subscriber.
     Unpublished,
     Other,
 }
 
-/// These keep every row, and of its own columns the integers.
+/// The kinds of steps that preserve every row, and the values of the table's original integer columns.
 pub(in crate::generators) const HARMLESS: &[Kind] = &[
     LONG_VALUES,
     UPDATES,
@@ -44,7 +45,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
         effect: Effect::Columns,
         templates: &["ALTER TABLE <table> DROP <added> CASCADE"],
     },
-    // Afterwards the generator's statements name a column that some rows do not store.
+    // After this step, the generator's statements use a column that some rows do not store.
     Kind {
         name: "replaced column",
         weight: 2,
@@ -66,7 +67,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
         templates: &["ALTER TABLE <table> ADD aged_# \
             {<type> GENERATED ALWAYS AS (<written>)|text GENERATED ALWAYS AS (md5(<written>::text))} {STORED|STORED|VIRTUAL}"],
     },
-    // Whether a build meets a dead row is a matter of timing, so no value may be too long for these.
+    // Whether an index build sees a dead row depends on timing, so no value may be too long for these indexes.
     Kind {
         name: "index",
         weight: 3,
@@ -75,7 +76,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
              {(<integer> DESC)|USING brin (<integer>)|USING hash (<any>)|USING gin (<added>)|(md5(<any>::text))\
              |(<any>) WHERE length(<any>::text) < 500|((<key>)) WHERE <any> IS NOT NULL}"],
     },
-    // They hold for every value, but only if it is read.
+    // These policies are true for every value, but only if the value is actually read.
     Kind {
         name: "policy",
         weight: 3,
@@ -97,7 +98,8 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
             "CREATE OR REPLACE TRIGGER aged BEFORE INSERT OR UPDATE ON <table> FOR ROW EXECUTE FUNCTION ageing.{pass|rebuild}_row()",
         ],
     },
-    // A policy keeps its columns from being retyped, and a trigger has all of them read.
+    // Policies and triggers are dropped again: a policy prevents type changes of its columns, and a trigger causes all
+    // columns to be read.
     Kind {
         name: "dropped policy",
         weight: 1,
@@ -116,7 +118,7 @@ pub(in crate::generators) const HARMLESS: &[Kind] = &[
         effect: Effect::Other,
         templates: &[
             "ALTER TABLE <table> ALTER <extensible> SET {STORAGE EXTERNAL|STORAGE MAIN|STORAGE EXTENDED|COMPRESSION lz4}",
-            // A long row then gives up its short values too, whatever their type.
+            // With this target, even the short values of a long row are moved out of line, whatever their type.
             "ALTER TABLE <table> SET (toast_tuple_target = 128)",
         ],
     },
@@ -150,7 +152,7 @@ pub(in crate::generators) const UPKEEP: Kind = Kind {
     templates: &["VACUUM <table>", "ANALYZE <table>", "VACUUM {FULL|ANALYZE} <table>"],
 };
 
-/// For statements that take any integer. It rewrites the table.
+/// Widens an integer column, which rewrites the table. For generators whose statements accept any integer type.
 pub(in crate::generators) const WIDER_INTEGERS: Kind = Kind {
     name: "wider integer",
     weight: 1,
@@ -158,7 +160,7 @@ pub(in crate::generators) const WIDER_INTEGERS: Kind = Kind {
     templates: &["ALTER TABLE <table> ALTER <integer> TYPE int8"],
 };
 
-/// For statements that may fail at any row.
+/// Policies that reject some rows. For generators whose statements may fail at any row.
 pub(in crate::generators) const STRICT_POLICIES: Kind = Kind {
     name: "strict policy",
     weight: 1,
@@ -168,7 +170,7 @@ pub(in crate::generators) const STRICT_POLICIES: Kind = Kind {
     ],
 };
 
-/// For tables whose rows no generator counts on.
+/// Steps that lock, insert, change and delete rows. For tables whose contents no generator depends on.
 pub(in crate::generators) const OTHER_WRITES: Kind = Kind {
     name: "other write",
     weight: 8,
@@ -191,7 +193,7 @@ pub(in crate::generators) const OTHER_WRITES: Kind = Kind {
     ],
 };
 
-/// After these nothing is left of the old pages.
+/// Steps that rebuild a table or its indexes, so that none of the old pages remain.
 pub(in crate::generators) const REBUILDS: Kind = Kind {
     name: "rebuild",
     weight: 1,

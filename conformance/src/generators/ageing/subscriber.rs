@@ -1,6 +1,7 @@
-//! A second database of Redoubt that subscribes to one table, so that Redoubt both publishes and applies the changes.
+//! A second Redoubt database that subscribes to one table, so that Redoubt both publishes and applies the changes.
 //!
-//! The copy has text for all but integers. So it needs none of the generator's types, and tells equal values apart.
+//! In the subscriber's copy, all columns except integers have the type `text`. So the copy needs none of the
+//! generator's types, and distinguishes values that are equal but not identical.
 
 use super::table::{Column, Table};
 use super::values::is_integer;
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The default of an added column has to fit into its row of `pg_attribute`.
+/// The default of an added column has to fit into its row of `pg_attribute`, which limits its size.
 const MAX_DEFAULT_BYTES: usize = 7000;
 
 pub(super) struct Subscriber {
@@ -46,7 +47,7 @@ impl Subscriber {
                 &format!("CREATE SCHEMA IF NOT EXISTS {schema}; CREATE TABLE {name} ({parts})"),
             )?;
         }
-        // Within one cluster, CREATE SUBSCRIPTION would wait for itself if it made the slot.
+        // Within one cluster, CREATE SUBSCRIPTION would wait for itself if it created the slot.
         ask_rows(ours, "SELECT pg_create_logical_replication_slot('aged', 'pgoutput')")?;
         let source = format!("host=127.0.0.1 port={port} user=postgres dbname=postgres");
         ask_rows(
@@ -60,7 +61,7 @@ impl Subscriber {
         Ok(subscriber)
     }
 
-    /// Adds and drops what the publisher just has. The copy ages by that too.
+    /// Adds and drops the same columns as the publisher just did. This ages the copy too.
     pub(super) fn follow_columns(&mut self, both: &mut SideBySide) -> Result<(), String> {
         let lacks = |table: &Table, column: &Column| table.written().all(|other| other.name != column.name);
         let mut changes = String::new();
@@ -90,7 +91,8 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Fails unless the copy has the publisher's rows. Returns how many tables were compared.
+    /// Ends the subscription, and fails unless the copy has the same rows as the publisher. Returns the number of
+    /// tables compared.
     pub(super) fn finish(mut self, ours: &mut RawClient) -> Result<usize, String> {
         self.catch_up(ours)?;
         ask_rows(&mut self.copy, "DROP SUBSCRIPTION aged")?;

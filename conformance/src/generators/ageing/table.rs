@@ -1,4 +1,4 @@
-//! A table as PostgreSQL's catalogs describe it, and the holes of templates.
+//! Describes a table from PostgreSQL's catalogs, and fills in the placeholders of step templates.
 
 use super::values;
 use crate::dice::Dice;
@@ -7,7 +7,7 @@ use crate::side_by_side::{ask_rows, error_of};
 use serde::Deserialize;
 
 const MAX_ADDED_COLUMNS: usize = 4;
-/// A later index or policy replaces the one that has its name.
+/// The number of distinct names for indexes and policies. A new one replaces the existing one with the same name.
 const NAMES: usize = 2;
 
 const DESCRIPTION: &str = "
@@ -28,7 +28,8 @@ const DESCRIPTION: &str = "
 
 type Class = fn(&Table, &Column) -> bool;
 
-/// The holes for a column, each with those that it may stand for. `<new>` is one that the table does not have yet.
+/// The column placeholders, each with a filter for the columns that it may stand for. `<new>` stands for a column that
+/// the table does not have yet.
 const CLASSES: &[(&str, Class)] = &[
     ("<any>", |_, _| true),
     ("<written>", |_, column| !column.is_generated),
@@ -53,7 +54,7 @@ pub(super) struct Table {
 pub(super) struct Column {
     pub name: String,
     declared: String,
-    /// The type under a domain.
+    /// The column's type, or the base type if that is a domain.
     pub base: String,
     /// A COLLATE clause, or empty.
     collation: String,
@@ -69,7 +70,7 @@ impl Table {
         serde_json::from_str(&description).map_err(|error| format!("the description of {name}: {error}"))
     }
 
-    /// The columns that an INSERT can name.
+    /// Returns the columns that an INSERT can name.
     pub(super) fn written(&self) -> impl Iterator<Item = &Column> {
         self.columns.iter().filter(|column| !column.is_generated)
     }
@@ -78,7 +79,7 @@ impl Table {
         Vec::from_iter(self.written().map(|column| column.name.as_str())).join(", ")
     }
 
-    /// Nothing if the table has nothing to put into one of the holes.
+    /// Fills in a template. Returns `None` if the table has no value for one of its placeholders.
     pub(super) fn fill(
         &self,
         template: &str,
@@ -170,14 +171,16 @@ impl Table {
         }))
     }
 
-    /// What rows are chosen by. It need not be unique. An integer leaves the long values unread.
+    /// Returns the expression by which rows are selected. It need not be unique. An integer column is preferred,
+    /// because it avoids reading TOASTed values.
     fn key(&self) -> String {
         let integer =
             self.columns.iter().find(|column| values::is_integer(&column.base) && !column.is_added());
         integer.map_or_else(|| format!("md5({}::text)", self.columns[0].name), |column| column.name.clone())
     }
 
-    /// Mostly among the first rows, so that steps meet each other's rows, and those of the generator's statements.
+    /// Returns a condition that selects a few rows. They are usually among the first rows, so that steps overlap with
+    /// each other and with the generator's statements.
     fn some_rows(&self, dice: &mut Dice, theirs: &mut RawClient) -> Result<String, String> {
         let (key, table, among, salt) =
             (self.key(), &self.name, *dice.pick(&["5", "5", "ALL"]), dice.roll(1000));
@@ -197,7 +200,7 @@ impl Table {
         ))
     }
 
-    /// A row's values, with others in its unique columns.
+    /// Returns a select list that copies a row, with new values in its unique columns.
     fn fresh_row(&self, dice: &mut Dice) -> String {
         let shift = 100_000 + dice.roll(10_000_000);
         let value = |Column { name, base, is_unique, .. }: &Column| match base.split('(').next() {
@@ -211,7 +214,8 @@ impl Table {
         Vec::from_iter(self.written().map(value)).join(", ")
     }
 
-    /// CREATE POLICY up to its conditions. Other roles than `bound` keep the rows that they had.
+    /// Returns a CREATE POLICY statement without its conditions. Roles other than `bound` can still access the same
+    /// rows as before.
     fn policy(&self, dice: &mut Dice) -> String {
         let (table, name) = (&self.name, format!("aged_{}", dice.roll(NAMES)));
         let first = match self.has_row_security {

@@ -1,6 +1,6 @@
-//! What is known of types. They are named as by `format_type`.
+//! Sample values and conversions for column types. Types are named as `format_type` prints them.
 
-/// The types of added columns, with values that are mostly equal and not identical.
+/// The types of added columns, each with sample values, most of which are equal but not identical.
 pub(super) const ADDED: &[(&str, &[&str])] = &[
     ("text", &["ann", "Ann", ""]),
     ("character varying(9)", &["ann", "ann ", "bob"]),
@@ -18,10 +18,11 @@ pub(super) fn is_integer(of: &str) -> bool {
     matches!(of, "smallint" | "integer" | "bigint")
 }
 
-/// An expression that casts to a long value of a type. `@` is the value so far, and `?` the argument of `ageing.long`.
+/// Returns an expression that casts to a value of this type that is large enough for TOAST. `@` stands for the current
+/// value, and `?` for the argument of `ageing.long`.
 pub(super) fn long(of: &str) -> Option<&'static str> {
     Some(match of {
-        // What was equal stays equal.
+        // Values that were equal stay equal.
         "text" | "character varying" | "bpchar" | "citext" => "concat(left(@::text, 12), ageing.long(?))",
         "bytea" => "ageing.long(?)",
         "numeric" => {
@@ -40,7 +41,8 @@ pub(super) fn long(of: &str) -> Option<&'static str> {
     })
 }
 
-/// The types that a column can get without a rewrite. Only an added column may get other operators.
+/// Returns the types to which a column can be changed without a table rewrite. Only an added column may get a type with
+/// different operators.
 pub(super) fn wider(of: &str, is_added: bool) -> &'static [&'static str] {
     match of.split_once('(').map_or((of, false), |(name, _)| (name, true)) {
         _ if of.ends_with("[]") => &[],

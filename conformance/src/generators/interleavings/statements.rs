@@ -1,7 +1,7 @@
-//! The statements of one case. No outcome depends on the plan: a target row joins at most one source row, and what may
-//! violate a key changes a single row.
+//! The statements of one case. No outcome depends on the plan: a target row joins at most one source row, and a
+//! statement that may violate a key changes a single row.
 //!
-//! In the patterns, `#` is a small number, and a word in braces is one of the list of that name.
+//! In the patterns, `#` is a small number, and a word in braces is a random entry of the list with that name.
 
 use crate::dice::Dice;
 
@@ -76,7 +76,7 @@ const CONDITIONS: &[&str] = &[
     "t.id = ANY (ARRAY(SELECT id FROM {table} WHERE n < #))",
 ];
 
-/// Each has the columns `id`, which is unique, and `k`.
+/// FROM items to join with. Each has the columns `id`, which is unique, and `k`.
 const SOURCES: &[&str] = &[
     "rate",
     "rate_0",
@@ -101,7 +101,7 @@ const ASSIGNMENTS: &[&str] = &[
 /// The tables that both transactions of a case work on.
 pub(super) struct Subject {
     table: &'static str,
-    /// The one that it refers to, in a case about foreign keys.
+    /// The table that `table` references, if the case tests foreign keys.
     parent: Option<&'static str>,
 }
 
@@ -114,7 +114,7 @@ impl Subject {
         Subject { table, parent: Some(parent) }
     }
 
-    /// Brings back the rows that a case starts with.
+    /// Returns the statements that restore the initial rows of a case.
     pub(super) fn reset(&self) -> String {
         let table = self.base();
         let Some(parent) = self.parent else {

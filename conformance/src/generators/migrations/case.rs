@@ -1,8 +1,9 @@
-//! Draws a case. Its statements and commands mostly share a table, a column and a row, or they would seldom meet.
+//! Generates a random case. Its statements and commands usually share a table, a column and a row, because otherwise
+//! they would rarely conflict.
 //!
-//! In templates `{a|b}` is one of its alternatives, `<table>` is the stopped statement's table, `<target>` the command's,
-//! and `<leaf>` that or a partition of it. `<stop>` is the condition in which the statement stops at `<row>`.
-//! [`Case::fill`] has the other names.
+//! In a template, `{a|b}` is a random alternative, `<table>` is the paused statement's table, `<target>` is the
+//! command's table, and `<leaf>` is that table or one of its partitions. `<stop>` is the condition in which the
+//! statement pauses at `<row>`. [`Case::fill`] defines the other placeholders.
 
 use super::commands::{FAMILIES, Family};
 use super::schema::{self, COLUMNS, Column, OBJECTS, ROWS, TABLES};
@@ -10,10 +11,10 @@ use super::script::{Role, Step};
 use super::statements::{Access, READ_BACK, SHORT_CHANGES, USES, WIDE_CHANGE};
 use crate::dice::Dice;
 
-/// Where the worker is while the command starts.
+/// The point at which the worker is paused while the command starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Point {
-    /// Its transaction has a snapshot and no locks.
+    /// The worker's transaction has a snapshot and no locks.
     AfterSnapshot,
     BetweenStatements,
     BeforeFirstRow,
@@ -23,9 +24,9 @@ pub(super) enum Point {
     AtRowLock,
     InTrigger,
     InCascade,
-    /// The command has run and is not committed.
+    /// The command has already run, but is not committed.
     BehindCommand,
-    /// The command is what stops, at a row whose index entry it computes.
+    /// The command itself is paused, at a row whose index entry it is computing.
     InsideCommand,
 }
 
@@ -61,7 +62,7 @@ const STOP_TRIGGER: &str = "CREATE {TRIGGER stop <timing> <events> FOR EACH ROW|
 
 struct Case<'a> {
     dice: &'a mut Dice,
-    /// Positions in [`TABLES`].
+    /// Indexes into [`TABLES`] of the worker's table and of the command's table.
     table: usize,
     target: usize,
     is_partitioned: [bool; 3],
@@ -77,7 +78,7 @@ pub(super) struct Drawn {
     pub point: Point,
     /// The command's table.
     pub target: &'static str,
-    /// The steps that make and fill the tables.
+    /// The steps that create and fill the tables.
     pub tables: Vec<Step>,
     pub rest: Vec<Step>,
 }
@@ -144,7 +145,7 @@ impl Case<'_> {
         }
     }
 
-    /// It may be prepared, and may have run before, so that its plans are cached.
+    /// Returns the statement to pause. It may be prepared, and may have run before, so that its plans are cached.
     fn stopped_statement(&mut self, access: Access, point: Point) -> String {
         let template = self.statement(access);
         let stop = match point {
@@ -189,7 +190,8 @@ impl Case<'_> {
             }
             _ => self.add(Role::Worker, statement),
         }
-        // Whoever queues beside the worker races with it afterwards, and then answers cannot be compared.
+        // A session that queues for the same lock as the worker races with it afterwards, and then the results cannot
+        // be compared.
         let has_third = point != Point::AtTableLock || self.dice.in_hundred(20);
         if matches!(point, Point::AfterSnapshot | Point::BeforeFirstRow | Point::InCursor)
             && self.dice.in_hundred(60)
@@ -236,7 +238,7 @@ impl Case<'_> {
         self.steps.extend_from_slice(&self.command[1..]);
     }
 
-    /// Makes a session wait in `stop_if` until the holder's transaction ends.
+    /// Makes a session block in `stop_if` until the holder's transaction ends.
     fn hold_back(&mut self, role: Role) {
         self.add(Role::Holder, "BEGIN; SELECT pg_advisory_xact_lock(1)");
         self.add(role, "SET application_name = stopped");
@@ -268,7 +270,8 @@ impl Case<'_> {
         self.statement(access)
     }
 
-    /// All steps, after those that make the tables and whatever else they name.
+    /// Returns the complete case: its steps, preceded by those that create the tables and any other objects that they
+    /// use.
     fn with_schema(mut self, point: Point) -> Drawn {
         // With an index on `shelf`, some updates are heap-only and others are not.
         for (chances, template) in [(80, "CREATE INDEX ON <target> (shelf)"), (15, "ANALYZE <target>")] {

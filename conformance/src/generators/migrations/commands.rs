@@ -1,16 +1,17 @@
-//! What administrators run. `case.rs` explains the templates; ` THEN ` separates the steps of a recipe.
+//! Templates of DDL and maintenance commands. `case.rs` explains the syntax; ` THEN ` separates the steps of a
+//! multi-step migration.
 
 use super::script::Role;
 use super::statements::Access;
 
-/// Commands of one kind.
+/// A group of commands of the same kind.
 pub(super) struct Family {
-    /// How often it is drawn, relative to the others.
+    /// How often this group is chosen, relative to the others.
     pub weight: usize,
     pub role: Role,
     /// Whether `<target>` must be partitioned, or must not be.
     pub partitioned: Option<bool>,
-    /// The statements that its locks keep out least. It meets them in half of its cases.
+    /// The kind of statement that the commands' locks block least. It is used in half of the group's cases.
     pub exposed: Access,
     pub commands: &'static [&'static str],
 }
@@ -91,7 +92,8 @@ const CONCURRENT: &[&str] = &[
 
 const COMPACTIONS: &[&str] = &["VACUUM FULL {<target>|<leaf>}", "CLUSTER <leaf> USING <leaf>_pkey"];
 
-/// Without VACUUM FREEZE: PostgreSQL's waits for a stopped scan's page, and names no blocker.
+/// Routine maintenance commands. VACUUM FREEZE is omitted: in PostgreSQL it waits for the page that a paused scan has
+/// pinned, without reporting a blocker.
 const UPKEEP: &[&str] = &[
     "{VACUUM|VACUUM ANALYZE|VACUUM (INDEX_CLEANUP off)|ANALYZE} <target>",
     "CREATE INDEX ON <target> <index>",

@@ -1,7 +1,8 @@
-//! Plays a case on both servers, step by step.
+//! Runs a case on both servers, step by step.
 //!
-//! A step starts when all before it have ended or wait; that of a session which waits on either server is put off. Answers
-//! are compared for as long as both servers do things in the same order. Internal errors, hangs and damage always count.
+//! A step starts when all earlier steps have finished or are blocked. A step is postponed while its session is blocked
+//! on either server. Results are compared as long as both servers execute the steps in the same order. Internal errors,
+//! hangs and corruption always count as failures.
 
 use super::probes;
 use super::script::{Role, Step};
@@ -23,7 +24,7 @@ pub(super) struct Player<'a> {
     /// The steps that have not ended on both servers.
     running: BTreeMap<Role, Step>,
     verdict: Answers,
-    /// How many steps began while all answers were the same.
+    /// The number of steps that started before the first difference.
     steps_compared: usize,
     internal_error: Option<String>,
     /// The last case as a script, in the order in which it ran, with waits and errors as comments.
@@ -56,7 +57,7 @@ impl<'a> Player<'a> {
             if let Err(fault) = self.check() {
                 return Ok(Answers::Different(fault));
             }
-            // The alternatives explain nothing unless the comparison gets as far with them.
+            // The alternatives only explain the difference if the comparison gets at least as far with them.
             if second == Answers::Same || self.steps_compared >= differing_step {
                 return Ok(second);
             }
@@ -65,7 +66,7 @@ impl<'a> Player<'a> {
         Ok(verdict)
     }
 
-    /// What has to hold in whichever order the sessions have run.
+    /// Checks the invariants that must hold regardless of the order in which the sessions ran.
     fn check(&mut self) -> Result<(), String> {
         self.internal_error.take().map_or(Ok(()), Err)?;
         probes::check(&mut self.observer.ours)?;
@@ -134,7 +135,7 @@ impl<'a> Player<'a> {
         if [theirs, ours] != before.each_ref() {
             self.trace.push(format!("-- waiting in PostgreSQL: {theirs:?}; in Redoubt: {ours:?}"));
         }
-        // Which rows a statement has locked when it stops is up to its plan.
+        // Which rows a statement has locked when it pauses depends on its plan.
         let waits_for_idle = ours
             .get(&role)
             .is_some_and(|blockers| blockers.iter().all(|other| !self.running.contains_key(other)));
@@ -159,7 +160,8 @@ impl<'a> Player<'a> {
         Ok(())
     }
 
-    /// For sessions that wait for each other one way round in PostgreSQL, and the other way round in Redoubt.
+    /// Finishes the case on each server separately. Used when sessions block each other in one direction in PostgreSQL
+    /// and in the opposite direction in Redoubt.
     fn finish_apart(&mut self, pending: &[Step]) -> Result<(), String> {
         self.running.clear();
         self.trace.extend(pending.iter().map(Step::to_string));
@@ -232,7 +234,7 @@ impl<'a> Player<'a> {
     }
 }
 
-/// The waiting sessions whose place in the order matters.
+/// Returns the blocked sessions whose order of execution affects the results.
 fn waiters(waits: &Waits) -> impl Iterator<Item = Role> {
     waits.keys().copied().filter(|role| *role != Role::Maintenance)
 }
@@ -245,7 +247,7 @@ fn are_reversed(theirs: &Waits, ours: &Waits) -> bool {
     waiters(theirs).any(|a| waiters(theirs).any(|b| waits_for(theirs, a, b) && waits_for(ours, b, a)))
 }
 
-/// Whether a step has let two sessions go on, of which neither was queued behind the other.
+/// Whether a step has unblocked two sessions, neither of which was queued behind the other.
 fn have_raced(before: &Waits, after: &Waits) -> bool {
     let has_moved = |role: &Role| after.get(role).is_none_or(|blockers| blockers.is_disjoint(&before[role]));
     let moved: Vec<Role> = waiters(before).filter(has_moved).collect();

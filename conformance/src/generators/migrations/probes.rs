@@ -1,4 +1,5 @@
-//! Queries about what a case has left, made from the catalogs. Unlike `ctl check`, they go through the planner and the scans.
+//! Consistency checks after a case, using queries generated from the catalogs. Unlike `ctl check`, they go through the
+//! planner and the scans.
 
 use crate::raw_client::RawClient;
 use crate::side_by_side::ask_rows;
@@ -9,7 +10,7 @@ const TABLES: &str = "SELECT format('app.%I', relname) FROM pg_class
 const RELATIONS: &str = "SELECT relname, relkind, relispartition, (SELECT indisvalid FROM pg_index WHERE indexrelid = c.oid) \
     FROM pg_class c WHERE relnamespace = 'app'::regnamespace";
 
-/// For each index, a query that reads it from end to end and looks up each row's key.
+/// Generates, for each index, a query that scans the whole index and looks up each row's key.
 const THROUGH_INDEXES: &str = "
     SELECT format('SELECT id, key, (SELECT count(*) FROM ONLY %1$s WHERE %2$s %3$s key AND %4$s) '
                   'FROM (SELECT id, %2$s AS key FROM ONLY %1$s WHERE %4$s ORDER BY 2 OFFSET 0) o',
@@ -18,7 +19,7 @@ const THROUGH_INDEXES: &str = "
     FROM pg_class c JOIN pg_index ON indexrelid = c.oid JOIN pg_am a ON a.oid = relam
     WHERE relnamespace = 'app'::regnamespace AND relkind = 'i' AND indisvalid";
 
-/// For each validated foreign key, a query for the rows that break it.
+/// Generates, for each validated foreign key, a query for the rows that violate it.
 const ORPHANS: &str = "
     SELECT format('SELECT id FROM %s %s WHERE %I NOT IN (SELECT id FROM %s UNION ALL SELECT -1)',
                   (SELECT 'ONLY' FROM pg_class WHERE oid = conrelid AND relkind = 'r'), conrelid::regclass,
@@ -28,7 +29,7 @@ const ORPHANS: &str = "
 const BY_TABLE: &str = "SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off";
 const BY_INDEX: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_sort = off";
 
-/// Queries for the relations and all their rows.
+/// Returns queries that list the relations and all their rows.
 pub(in crate::generators) fn contents(client: &mut RawClient) -> Result<Vec<String>, String> {
     let rows = tables(client)?.into_iter().map(|table| format!("TABLE ONLY {table}"));
     Ok([RELATIONS.to_owned()].into_iter().chain(rows).collect())
@@ -38,7 +39,7 @@ pub(in crate::generators) fn tables(client: &mut RawClient) -> Result<Vec<String
     ask_rows(client, TABLES)
 }
 
-/// Fails if an index answers otherwise than its table, or a row has lost its parent.
+/// Fails if an index scan returns different rows than a table scan, or if a row's referenced row is missing.
 pub(in crate::generators) fn check(client: &mut RawClient) -> Result<(), String> {
     for query in ask_rows(client, THROUGH_INDEXES)? {
         let by_table = ask_rows(client, &format!("{BY_TABLE}; {query}"))?;

@@ -1,19 +1,19 @@
-//! A random schema: three tables with the same columns, each with a foreign key to the one before.
+//! Generates a random schema: three tables with the same columns, each with a foreign key to the previous one.
 
 use crate::dice::Dice;
 
 pub(super) const TABLES: [&str; 3] = ["customer", "invoice", "entry"];
-/// Each table has the ids from 1 to this.
+/// The number of rows in each table. Their IDs start at 1.
 pub(super) const ROWS: i32 = 10;
 
-/// A column that statements change and commands index.
+/// A column that the statements update and the commands index.
 pub(super) struct Column {
     pub name: &'static str,
-    /// A new value.
+    /// An expression for a new value of the column.
     pub changed: &'static str,
-    /// A condition that its indexes serve.
+    /// A condition that the column's indexes can serve.
     pub condition: &'static str,
-    /// What may follow `CREATE INDEX ON table`.
+    /// Index definitions for the column: the text after `CREATE INDEX ON table`.
     pub indexes: &'static [&'static str],
 }
 
@@ -65,7 +65,7 @@ const ACTIONS: &[&str] = &[
     "ON UPDATE RESTRICT",
 ];
 
-/// Objects that a case gets if it names them. Each may name those after it.
+/// Objects that are created if a case mentions them. Each may refer to the objects after it.
 pub(super) const OBJECTS: &[(&str, &str)] = &[
     ("summary_of", "CREATE FUNCTION summary_of(int) RETURNS int8 STABLE LANGUAGE sql AS 'SELECT sum(id) FROM summary WHERE id >= $1'"),
     ("summary", "CREATE MATERIALIZED VIEW summary AS SELECT id, <column> FROM <target>; CREATE UNIQUE INDEX ON summary (id)"),
@@ -103,7 +103,7 @@ pub(super) const OBJECTS: &[(&str, &str)] = &[
     ("quantity", "CREATE DOMAIN quantity AS int; ALTER TABLE <target> ADD pieces quantity DEFAULT 1"),
 ];
 
-/// The statements that make and fill the tables.
+/// Returns the statements that create and fill the tables.
 pub(super) fn tables(dice: &mut Dice, is_partitioned: [bool; 3]) -> Vec<String> {
     let mut statements = vec!["CREATE TYPE state AS ENUM ('new', 'open', 'paid')".to_owned()];
     for (at, table) in TABLES.into_iter().enumerate() {

@@ -1,24 +1,24 @@
-//! A case as text: one step a line, `session: statements;`.
+//! The text format of a case: one step per line, as `session: statements;`.
 
 use std::fmt;
 
-/// Comes before [`Step::alternative`].
+/// The separator that precedes [`Step::alternative`] in a script.
 const ALTERNATIVE: &str = " -- or: ";
 
 /// The sessions of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
-    /// Makes the schema. Its steps must succeed.
+    /// Creates the schema. Its steps must succeed.
     Setup,
-    /// Holds the lock at which another session stops.
+    /// Holds the lock on which another session blocks.
     Holder,
-    /// Runs the statement that is stopped.
+    /// Runs the statement that is paused.
     Worker,
-    /// Reads and writes meanwhile.
+    /// Reads and writes while the worker is paused.
     Third,
-    /// Runs commands that change what others are answered.
+    /// Runs commands that change the results of other sessions.
     Migration,
-    /// Runs commands that must change no answer, whenever they take effect.
+    /// Runs commands that must not change any result, regardless of when they take effect.
     Maintenance,
 }
 
@@ -35,8 +35,9 @@ impl Role {
 pub(super) struct Step {
     pub role: Role,
     pub sql: String,
-    /// Some commands of PostgreSQL hide rows from older snapshots, or let a statement go by what it saw before a lock wait.
-    /// This has the same effect without that. Redoubt may answer as PostgreSQL does with either.
+    /// Equivalent SQL that avoids an anomaly of PostgreSQL: some of its commands hide rows from older snapshots, or let
+    /// a statement rely on state that it read before a lock wait. Redoubt may match PostgreSQL's results for either
+    /// form.
     pub alternative: Option<String>,
 }
 

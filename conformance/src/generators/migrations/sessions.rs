@@ -1,4 +1,4 @@
-//! The sessions of a case on one server, and who of them waits for whom.
+//! The sessions of a case on one server, and the lock waits between them.
 
 use super::script::{Role, Step};
 use crate::generators::session::Session;
@@ -7,18 +7,18 @@ use crate::side_by_side::rows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// A statement that neither ends nor waits for another session within this time hangs.
+/// A statement that neither finishes nor blocks on another session within this time is considered hung.
 const HANG_LIMIT: Duration = Duration::from_secs(60);
 
-/// The sessions that wait, each with those that block it.
+/// Maps each blocked session to the sessions that block it.
 pub(super) type Waits = BTreeMap<Role, BTreeSet<Role>>;
 
 pub(super) struct Sessions {
     sessions: [Session; Role::ALL.len()],
     running: BTreeSet<Role>,
-    /// Answers that have arrived and were not taken.
+    /// Responses that have arrived but have not been consumed.
     pub answers: BTreeMap<Role, Vec<Message>>,
-    /// As of the last [`Sessions::settle`].
+    /// The lock waits as of the last [`Sessions::settle`].
     pub waits: Waits,
 }
 
@@ -33,18 +33,19 @@ impl Sessions {
         self.sessions[role as usize].send(sql)
     }
 
-    /// Waits for the answer to a statement that nothing can block.
+    /// Waits for the response to a statement that cannot be blocked.
     pub(super) fn answer(&mut self, role: Role) -> Result<Vec<Message>, String> {
         self.running.remove(&role);
         self.sessions[role as usize].answer()
     }
 
-    /// Returns when nothing more happens without another step: every statement has ended, or waits for an idle session.
+    /// Waits until no session can make progress without another step: every statement has finished or is blocked by an
+    /// idle session.
     pub(super) fn settle(&mut self, observer: &mut RawClient) -> Result<(), String> {
         let (started, mut earlier) = (Instant::now(), Waits::new());
         while started.elapsed() < HANG_LIMIT {
             for role in self.running.clone() {
-                // Asking costs the server time, so a long statement is asked about less often.
+                // Polling costs the server time, so a long statement is polled less often.
                 let patience = Duration::from_millis(3) + started.elapsed() / 4;
                 let patience = if self.waits.contains_key(&role) { Duration::ZERO } else { patience };
                 if self.sessions[role as usize].ends_within(patience)? {
@@ -53,7 +54,7 @@ impl Sessions {
                 }
             }
             self.waits = self.read_waits(observer);
-            // One look is not of one moment, so two have to agree.
+            // One poll is not an atomic snapshot, so two consecutive polls have to agree.
             if self.waits.len() == self.running.len() && self.waits == earlier && !has_cycle(&self.waits) {
                 return Ok(());
             }
@@ -62,7 +63,7 @@ impl Sessions {
         Err(format!("{:?} run for {HANG_LIMIT:?}; these wait: {:?}", self.running, self.waits))
     }
 
-    /// Runs the remaining steps, each as soon as its session is idle, and returns all answers.
+    /// Runs the remaining steps, each as soon as its session is idle, and returns all responses.
     pub(super) fn finish(
         &mut self,
         mut pending: Vec<Step>,
@@ -101,7 +102,7 @@ impl Sessions {
     }
 }
 
-/// Whether `waiter` waits for `holder`, also by way of others.
+/// Whether `waiter` waits for `holder`, directly or through other sessions.
 pub(super) fn waits_for(waits: &Waits, waiter: Role, holder: Role) -> bool {
     let mut reached = waits.get(&waiter).cloned().unwrap_or_default();
     for _ in 0..waits.len() {

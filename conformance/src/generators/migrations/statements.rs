@@ -1,15 +1,15 @@
-//! What applications run. `case.rs` explains the templates.
+//! Templates of application statements. `case.rs` explains the syntax.
 
-/// How a statement gets at the command's table.
+/// How a statement accesses the command's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Access {
     Query,
-    /// It changes the case's column in many rows.
+    /// Updates the case's column in many rows.
     Update,
     OtherChange,
-    /// It changes a table above, and foreign keys pass that on.
+    /// Changes a referenced table, and foreign keys cascade the change.
     Cascade,
-    /// It calls a function, which locks the table only then.
+    /// Calls a function, which locks the table only when it runs.
     Function,
 }
 
@@ -40,7 +40,7 @@ pub(super) const READ_BACK: &str =
     SELECT * FROM <target> WHERE id > 0; SELECT id FROM <target> WHERE shelf >= 0;
     SELECT <column> FROM <target> WHERE <condition>";
 
-/// Ordered, so that a cursor's first rows are known.
+/// The query templates. They have an ORDER BY, so that a cursor's first rows are deterministic.
 const QUERIES: &[&str] = &[
     "SELECT * FROM <table> WHERE <rows> <stop> ORDER BY id",
     "SELECT id, <column> FROM <target> WHERE <condition> <stop> ORDER BY id",
@@ -81,11 +81,11 @@ const OTHER_CHANGES: &[&str] = &[
      LOOP UPDATE <target> SET <change> WHERE id = r.id; END LOOP; END$$",
 ];
 
-/// Leaves an older snapshot with row versions that no newer one sees.
+/// An update of many rows, after which an older snapshot sees row versions that no newer snapshot does.
 pub(super) const WIDE_CHANGE: &str =
     "UPDATE <target> SET {shelf = shelf + 1|shelf = shelf + 1, <change>|<change>} WHERE id >= <late id>";
 
-/// Changes of few rows, which mostly get past a stopped statement.
+/// Changes of a few rows, which are usually not blocked by a paused statement.
 pub(super) const SHORT_CHANGES: &[&str] = &[
     "UPDATE <target> SET <change> WHERE id = <late id>",
     "UPDATE <target> SET shelf = shelf + 1 WHERE id = <late id>",
@@ -96,7 +96,7 @@ pub(super) const SHORT_CHANGES: &[&str] = &[
     "INSERT INTO {<target>|<any table>} (id, parent, amount, code) VALUES ({80|90|220} + <id>, {<row>|<id>}, 50, {80 + |}<id>)",
 ];
 
-/// Statements that use an object, for cases whose commands name it.
+/// Statements that use a particular object, for cases whose commands mention that object.
 pub(super) const USES: &[(&str, &str)] = &[
     ("summary", "SELECT id, summary_of(id) FROM generate_series(1, 10) id WHERE id >= <row> <stop>"),
     ("summary", "SELECT * FROM summary WHERE <rows> <stop> ORDER BY id"),

@@ -1,10 +1,10 @@
-//! The transactions beside which replicas are asked. They fit any table, and two of them leave its rows as they were, but
-//! for what its triggers and keys do.
+//! The transactions during which replicas are queried. They work on any table, and a pair of them leaves its rows
+//! unchanged, except for the effects of its triggers and foreign keys.
 
 use crate::dice::Dice;
 use crate::side_by_side::{SideBySide, rows};
 
-/// Statements that end a transaction, each with the state that it leads to.
+/// The statements that end a transaction, each with a description of the resulting state.
 pub(super) type Ending = &'static [(&'static str, &'static str)];
 
 pub(super) const ASYNCHRONOUS: &str = "after an asynchronous commit";
@@ -20,14 +20,15 @@ pub(super) const ROLLBACKS: &[Ending] =
 
 const MOST_ROWS: usize = 8;
 
-/// A table of which a few rows have a copy in the schema `replicas`.
+/// A table from which a few rows have been copied to the schema `replicas`.
 pub(super) struct Table {
     name: String,
-    /// Without the tables that inherit from it, whose rows would come back to the wrong one.
+    /// A reference to the table that excludes its inheritance children, whose rows would be reinserted into the wrong
+    /// table.
     own_rows: String,
-    /// Those that can be written.
+    /// The columns that can be written.
     columns: Vec<String>,
-    /// Chooses those rows.
+    /// The condition that selects the copied rows.
     condition: String,
 }
 
@@ -56,7 +57,8 @@ impl Table {
         Ok(Table { name: name.into(), own_rows, columns, condition })
     }
 
-    /// DataFusion can run the first whatever the other columns are. The second goes through an index, if there is one.
+    /// Returns two scans of the table. DataFusion can run the first regardless of the other columns' types. The second
+    /// uses an index, if there is one.
     pub(super) fn scans(&self) -> [String; 2] {
         let (name, first) = (&self.name, &self.columns[0]);
         [

@@ -1,14 +1,14 @@
-//! What is compared of the answer to a request.
+//! Compares the two servers' responses to a request.
 
 use crate::raw_client::Message;
 
-/// How much of a line a report shows.
+/// The maximum length of a line in a report.
 const SHOWN_BYTES: usize = 200;
 
-/// Why a case has failed.
+/// The reason why a case failed.
 #[derive(Clone, Debug)]
 pub(super) struct Failure {
-    /// Stays the same while a script is shortened.
+    /// The class of the failure, which must stay the same while a script is minimized.
     pub kind: String,
     pub report: String,
 }
@@ -19,12 +19,12 @@ impl Failure {
     }
 }
 
-/// One message as text.
+/// One protocol message as text.
 struct Line {
     /// The message's type, with the SQLSTATE of an error.
     kind: String,
     contents: String,
-    /// An error's message, which is shown but not compared.
+    /// The message text of an error, which is reported but not compared.
     remark: String,
 }
 
@@ -32,11 +32,11 @@ pub(super) fn error_in(answer: &[Message]) -> Option<&Message> {
     answer.iter().find(|message| message.kind == b'E')
 }
 
-/// The first difference between PostgreSQL's answer and Redoubt's.
+/// Fails with the first difference between PostgreSQL's and Redoubt's responses.
 pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failure> {
     let (theirs, ours) = (lines(theirs), lines(ours));
     let differ = |(a, b): (&Line, &Line)| (&a.kind, &a.contents) != (&b.kind, &b.contents);
-    // Each answer ends with its only ReadyForQuery, so neither is a prefix of the other.
+    // Each response ends with its only ReadyForQuery, so neither is a prefix of the other.
     let Some(at) = theirs.iter().zip(&ours).position(differ) else { return Ok(()) };
     let shown = |line: &Line| format!("{} {:.SHOWN_BYTES$}{}", line.kind, line.contents, line.remark);
     let (theirs, ours) = (&theirs[at], &ours[at]);
@@ -51,8 +51,8 @@ pub(super) fn compare(theirs: &[Message], ours: &[Message]) -> Result<(), Failur
     })
 }
 
-/// A server may compute rows before it sends them. So a result's notices are put before its rows, and the rows of a result
-/// that ends in an error are left out, as is their description.
+/// Converts a response to comparable lines. A server may compute rows before it sends them, so a result's notices are
+/// moved before its rows. If a result ends in an error, its rows and their description are omitted.
 fn lines(answer: &[Message]) -> Vec<Line> {
     let (mut lines, mut result) = (Vec::new(), Vec::new());
     for message in answer {
@@ -98,7 +98,8 @@ fn line(message: &Message) -> Line {
     Line { kind: kind.into(), contents, remark: String::new() }
 }
 
-/// The name, type and format of each column in a RowDescription. The OIDs of tables and of new types differ between servers.
+/// Formats the name, type and format of each column in a RowDescription. OIDs of tables and user-defined types are
+/// ignored, because they differ between servers.
 fn columns(body: &[u8]) -> String {
     const FIRST_USER_OID: u32 = 16384;
     let (mut rest, mut columns) = (&body[2..], Vec::new());

@@ -1,14 +1,15 @@
-//! Reads a grammar from `conformance/grammars` and draws scripts from it. The README there describes the notation.
+//! Reads a grammar from `conformance/grammars` and generates random scripts from it. The README there describes the
+//! notation.
 
 use crate::dice::Dice;
 use crate::project_path;
 use std::collections::HashMap;
 
-/// The rule that a script is drawn from.
+/// The start rule of every grammar.
 const START: &str = "case";
-/// Ends a step in the text of an alternative.
+/// The marker that ends a step in the text of an alternative.
 const END_OF_STEP: &str = ";;";
-/// A grammar that nests deeper than this would probably never end.
+/// The maximum nesting of rules. A deeper expansion would probably never end.
 const MAX_DEPTH: usize = 200;
 
 #[derive(Default)]
@@ -18,23 +19,23 @@ pub(super) struct Grammar {
 
 struct Alternative {
     weight: usize,
-    /// Each is `name`, `name=value`, or one of those after `!`.
+    /// Conditions on variables. Each is `name` or `name=value`, optionally negated by `!`.
     guards: Vec<String>,
     text: String,
 }
 
-/// The state of drawing one script.
+/// The state of generating one script.
 struct Drawing<'a> {
     grammar: &'a Grammar,
     dice: &'a mut Dice,
-    /// A later variable hides an earlier one of its name.
+    /// The bound variables. A later one shadows an earlier one with the same name.
     variables: Vec<(String, String)>,
     /// The last value of `@next`.
     counter: usize,
     depth: usize,
 }
 
-/// The text of a file in the directory of the grammars, without comments and empty lines.
+/// Returns the lines of a file in the grammar directory, without comments and empty lines.
 pub(super) fn read_lines(name: &str) -> Result<Vec<String>, String> {
     let path = project_path(format!("conformance/grammars/{name}.txt"));
     let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -67,7 +68,7 @@ impl Grammar {
         Ok(())
     }
 
-    /// Draws a script, with one step on each line.
+    /// Generates a random script, with one step per line.
     pub(super) fn draw(&self, dice: &mut Dice, variables: &[(&str, &str)]) -> Result<String, String> {
         let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         let mut drawing = Drawing { grammar: self, dice, variables, counter: 0, depth: 0 };
@@ -101,7 +102,7 @@ impl Drawing<'_> {
         }
     }
 
-    /// The value of a variable, or else one alternative of a rule.
+    /// Expands a name to the value of that variable, or else to a random alternative of that rule.
     fn name(&mut self, name: &str) -> Result<String, String> {
         if let Some(value) = self.variable(name) {
             return Ok(value.into());
@@ -145,7 +146,7 @@ impl Drawing<'_> {
         Ok(expanded + text)
     }
 
-    /// Expands what follows an `@`. Returns that and the remaining text.
+    /// Expands the reference that follows an `@`. Returns the expansion and the remaining text.
     fn reference<'t>(&mut self, text: &'t str) -> Result<(String, &'t str), String> {
         if text.starts_with('(') {
             let (binding, rest) = enclosed(text, '(', ')')?;
@@ -164,7 +165,8 @@ impl Drawing<'_> {
         Ok((pieces.join(" "), rest))
     }
 
-    /// Draws from the range, such as `1..5`, that the text begins with. Returns the number and the remaining text.
+    /// Picks a random number from the range, such as `1..5`, at the start of the text. Returns the number and the
+    /// remaining text.
     fn number<'t>(&mut self, text: &'t str) -> Option<(i32, &'t str)> {
         let (low, rest) = split_while(text, |letter| letter.is_ascii_digit());
         let (high, rest) = split_while(rest.strip_prefix("..")?, |letter| letter.is_ascii_digit());
@@ -176,7 +178,7 @@ fn split_while(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|letter| !belongs(letter)).unwrap_or(text.len()))
 }
 
-/// For a text that begins with `open`, returns what lies before the matching `close` and what follows that.
+/// For a text that starts with `open`, returns the text up to the matching `close` and the text after it.
 fn enclosed(text: &str, open: char, close: char) -> Result<(&str, &str), String> {
     let mut depth = 0;
     for (at, letter) in text.char_indices() {

@@ -1,7 +1,8 @@
-//! Plays a script on both servers, step by step.
+//! Runs a script on both servers, step by step.
 //!
-//! At most one session is left waiting for a lock, and its later steps are put off until the wait ends. A second one that
-//! waits is cancelled. So no two sessions race for a row that has become free, and no deadlock needs a victim.
+//! At most one session is left waiting for a lock, and its later steps are postponed until the wait ends. If a second
+//! session blocks, its statement is cancelled. So no two sessions race for an unlocked row, and no deadlock victim has
+//! to be chosen.
 
 use super::answers::{self, Failure, error_in};
 use super::grammar::read_lines;
@@ -14,7 +15,7 @@ use crate::side_by_side::{Answers, ask_rows, compare, sorted_rows};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long a request that seems to wait on one server only may take to end, before that counts as a difference.
+/// The extra time allowed for a request that appears blocked on only one server, before that counts as a difference.
 const GRACE: Duration = Duration::from_secs(2);
 /// The class of SQLSTATEs for internal errors and corruption.
 const INTERNAL_ERRORS: &str = "XX";
@@ -23,19 +24,19 @@ const THEIRS: usize = 1;
 
 pub(super) struct Player {
     servers: [Server; 2],
-    /// Parts of the errors by which PostgreSQL shows a fault of its own.
+    /// Fragments of error messages that indicate a bug in PostgreSQL itself.
     their_faults: Vec<String>,
 }
 
-/// What came of a script.
+/// The result of running a script.
 #[derive(Default)]
 pub(super) struct Outcome {
-    /// The steps in the order in which they were played.
+    /// The steps in the order in which they ran.
     pub played: Vec<Step>,
-    /// The same as text, with waits and errors as comments.
+    /// The same steps as text, with waits and errors as comments.
     trace: Vec<String>,
     pub failure: Option<Failure>,
-    /// Whether the comparison has ended at a fault of PostgreSQL.
+    /// Whether the comparison stopped early because of a PostgreSQL bug.
     is_cut_short: bool,
     /// An entry for each request, wait, cancel, and SQLSTATE of an error or notice.
     pub events: Vec<String>,
@@ -55,10 +56,10 @@ impl Outcome {
     }
 }
 
-/// Why a script is not played to its end.
+/// The reason why a script did not run to its end.
 enum Stop {
     Failed(Failure),
-    /// A server hangs or has closed a connection, so that no further script can be played.
+    /// A server has hung or closed a connection, so no further script can run.
     Broken(String),
 }
 
@@ -74,16 +75,16 @@ impl From<String> for Stop {
     }
 }
 
-/// The state of one script.
+/// The state of one running script.
 struct Play<'a> {
-    /// Redoubt, and PostgreSQL for as long as the two are compared.
+    /// Redoubt, and also PostgreSQL until the comparison stops.
     servers: &'a mut [Server],
     their_faults: &'a [String],
-    /// For each session, the messages that await a Sync.
+    /// For each session, the messages that will be sent with the next Sync.
     unsent: BTreeMap<&'static str, Vec<u8>>,
-    /// For each session, the status in its last ReadyForQuery.
+    /// For each session, the transaction status in its last ReadyForQuery.
     statuses: BTreeMap<&'static str, u8>,
-    /// The step that waits for a lock.
+    /// The step that is waiting for a lock, if any.
     waiter: Option<Step>,
     outcome: Outcome,
 }
@@ -95,7 +96,7 @@ impl Player {
         Ok(Player { servers, their_faults: read_lines("postgresql_faults")? })
     }
 
-    /// Plays the steps in a new schema, with new sessions.
+    /// Runs the steps in a new schema, with new sessions.
     pub(super) fn play(&mut self, steps: &[Step]) -> Result<Outcome, String> {
         for server in &mut self.servers {
             server.is_strict = true;
@@ -175,12 +176,13 @@ impl Play<'_> {
         self.outcome.trace.push(format!("-- {remark}"));
     }
 
-    /// The servers on which a session runs.
+    /// Returns the servers on which a session runs.
     fn servers_of(&mut self, session: &str) -> &mut [Server] {
         if session == MAINTENANCE { &mut self.servers[..=OURS] } else { self.servers }
     }
 
-    /// Sends a request, and returns when it has ended or waits, and so has the one that waited before.
+    /// Sends a request and waits until it has finished or blocked. Then does the same for the request that was blocked
+    /// before.
     fn request(&mut self, step: &Step, messages: &[u8]) -> Result<(), Stop> {
         self.outcome.events.push("requests".into());
         for server in self.servers_of(step.session) {
@@ -208,7 +210,8 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Whom the step waits for on each server, or nothing if it has ended.
+    /// Waits until the step has finished or blocked. Returns its blockers on each server, or an empty list if it has
+    /// finished.
     fn settle(&mut self, step: &Step) -> Result<Vec<Blockers>, Stop> {
         let servers = self.servers_of(step.session);
         let waits = servers.iter_mut().map(|server| server.settle(step.session));
@@ -226,7 +229,8 @@ impl Play<'_> {
         Ok(waits.into_iter().flatten().collect())
     }
 
-    /// Of several holders of a row, each server may name another. Then the wait must outlast the one that PostgreSQL names.
+    /// Checks the blockers that the servers report. If several sessions lock a row, each server may report a different
+    /// one. In that case the wait must continue after the one that PostgreSQL reports has rolled back.
     fn check_blockers(&mut self, blockers: &[Blockers]) -> Result<(), Stop> {
         let [ours, theirs] = blockers else { return Ok(()) };
         let Some(&named) = theirs.first().filter(|_| !ours.is_empty() && ours.is_disjoint(theirs)) else {
@@ -278,7 +282,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Keeps the status, the error and the SQLSTATEs of Redoubt's answer.
+    /// Records the transaction status, the error and the SQLSTATEs of Redoubt's response.
     fn record(&mut self, session: &'static str, answer: &[Message]) {
         self.statuses
             .extend(answer.last().and_then(|ready| ready.body.first()).map(|status| (session, *status)));
@@ -290,7 +294,8 @@ impl Play<'_> {
         }
     }
 
-    /// Ends all transactions. Then the tables must be PostgreSQL's, and agree with their indexes and foreign keys.
+    /// Ends all transactions, and checks that Redoubt's tables equal PostgreSQL's and are consistent with their indexes
+    /// and foreign keys.
     fn check_tables(&mut self) -> Result<(), Stop> {
         self.servers.iter_mut().try_for_each(Server::close_sessions)?;
         (self.unsent, self.statuses, self.waiter) = Default::default();
@@ -311,7 +316,7 @@ fn query(text: &str) -> Vec<u8> {
     message(b'Q', &[text.as_bytes(), b"\0"].concat())
 }
 
-/// The SQLSTATE and message of each error and notice.
+/// Returns the SQLSTATE and message of each error and notice.
 fn reports(answer: &[Message]) -> impl Iterator<Item = String> {
     answer.iter().filter(|message| matches!(message.kind, b'E' | b'N')).map(Message::error)
 }

@@ -1,24 +1,24 @@
-//! A script as text. Each line is a step: the name of a session, a colon, and SQL or one message of the protocol.
+//! The text format of a script. Each line is a step: a session name, a colon, and either SQL or one protocol message.
 
 use crate::raw_client::message;
 use std::fmt;
 
-/// The session that makes the tables. Its steps must succeed.
+/// The session that creates the tables. Its steps must succeed.
 pub(super) const SCHEMA: &str = "schema";
-/// The session whose steps must change no answer. Only Redoubt runs them, and they must succeed.
+/// The session whose steps must not change any result. Only Redoubt runs them, and they must succeed.
 pub(super) const MAINTENANCE: &str = "maintenance";
 const SESSIONS: [&str; 7] = [SCHEMA, MAINTENANCE, "a", "b", "c", "d", "e"];
-/// The conditions of steps, with the status that ReadyForQuery reports for each.
+/// The conditions that a step can have, each with the matching transaction status of ReadyForQuery.
 const CONDITIONS: [(&str, u8); 3] = [("idle", b'I'), ("open", b'T'), ("failed", b'E')];
-/// Ends a statement that visits several rows in an order which is up to the server.
+/// The suffix that marks a statement which visits several rows in an unspecified order.
 const ANY_ORDER: &str = "/* any order */";
-/// Stands for the name of the unnamed statement or portal.
+/// The name that denotes the unnamed statement or portal in a script.
 const UNNAMED: &str = "-";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub session: &'static str,
-    /// The step is left out unless the session's transaction has this status.
+    /// If set, the step is skipped unless the session's transaction has this status.
     pub condition: Option<u8>,
     pub text: String,
     pub action: Action,
@@ -31,9 +31,9 @@ pub(super) enum Action {
     /// A message of the extended protocol. It is sent together with the next Sync.
     Message(Vec<u8>),
     Sync,
-    /// Marks the place for the ageing of this table.
+    /// Marks the point at which this table is aged.
     Age(String),
-    /// Ends the comparison. Redoubt plays the remaining steps alone, with `redoubt.strict` off.
+    /// Ends the comparison. Only Redoubt runs the remaining steps, with `redoubt.strict` off.
     Lenient,
 }
 
@@ -49,7 +49,7 @@ impl Step {
     }
 }
 
-/// Prints a step that was played, and so needs no condition.
+/// Prints a step that has run, so its condition is omitted.
 impl fmt::Display for Step {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}: {}", self.session, self.text)
@@ -101,7 +101,8 @@ fn action(words: &[&str]) -> Option<Action> {
     Some(Action::Message(message(kind, &body)))
 }
 
-/// The end of a Bind message. The words are the parameters' values, and then `binary` if the rows are wanted in that format.
+/// Encodes the end of a Bind message. `words` are the parameter values, followed by `binary` to request rows in binary
+/// format.
 fn values_and_format(words: &[&str]) -> Vec<u8> {
     let (values, format) = words.strip_suffix(&["binary"]).map_or((words, 0), |values| (values, 1));
     let mut bytes = [[0; 2], (values.len() as u16).to_be_bytes()].concat();

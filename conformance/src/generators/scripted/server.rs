@@ -6,23 +6,24 @@ use crate::side_by_side::{ask_rows, error_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// A statement that neither ends nor waits for a lock within this time hangs.
+/// A statement that neither finishes nor blocks on a lock within this time is considered hung.
 const HANG_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The player cancels a statement that would close a cycle of waits, so no server has to choose a victim.
+/// The settings of every session. The player cancels a statement that would deadlock, so no server has to choose a
+/// victim.
 const SETTINGS: &str = "SET search_path = app, public; SET deadlock_timeout = '1h'";
 
-/// The sessions that a statement waits for. A prepared transaction is not among them.
+/// The sessions that block a statement. Prepared transactions are not included.
 pub(super) type Blockers = BTreeSet<&'static str>;
 
 pub(super) struct Server {
     pub name: &'static str,
     port: u16,
-    /// Asks who waits, and reads the tables.
+    /// The session that queries lock waits and reads the tables.
     pub observer: RawClient,
-    /// Each is opened by its first step.
+    /// The script's sessions by name. Each is opened by its first step.
     sessions: BTreeMap<&'static str, Session>,
-    /// The sessions whose answers have not been taken.
+    /// The sessions whose responses have not been consumed.
     running: BTreeSet<&'static str>,
     /// The value of `redoubt.strict` for new sessions.
     pub is_strict: bool,
@@ -51,12 +52,12 @@ impl Server {
         self.session(name).send_messages(messages.to_vec())
     }
 
-    /// Returns `None` once the session's request has ended, or else whom it waits for.
+    /// Waits until the session's request has finished or blocked. Returns its blockers, or `None` if it has finished.
     pub(super) fn settle(&mut self, name: &str) -> Result<Option<Blockers>, String> {
         let question = format!("SELECT unnest(pg_blocking_pids({}))", self.session(name).pid);
         let (started, mut earlier) = (Instant::now(), Vec::new());
         while started.elapsed() < HANG_LIMIT {
-            // Asking costs the server time, so a long statement is asked about less often.
+            // Polling costs the server time, so a long statement is polled less often.
             let patience =
                 if earlier.is_empty() { POLL_INTERVAL + started.elapsed() / 2 } else { Duration::ZERO };
             if self.ends_within(name, patience)? {
@@ -81,7 +82,7 @@ impl Server {
         self.session(name).answer().map_err(|_| format!("{} has closed the connection of {name}", self.name))
     }
 
-    /// Cancels the session's request, unless that has ended.
+    /// Cancels the session's request, unless it has already finished.
     pub(super) fn cancel(&mut self, name: &str) -> Result<(), String> {
         if !self.ends_within(name, Duration::ZERO)? {
             let request = format!("SELECT pg_cancel_backend({})", self.session(name).pid);

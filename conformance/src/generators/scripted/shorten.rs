@@ -1,14 +1,16 @@
-//! Removes from a failing script what its failure does not need: first steps, then statements within routines.
+//! Minimizes a failing script by removing the parts that the failure does not need: first steps, then statements within
+//! routines.
 
 use super::player::{Outcome, Player};
 use super::script::Step;
 
-/// A statement of a routine's body begins after one of these.
+/// The tokens after which a statement can begin in a routine's body.
 const BEFORE_STATEMENTS: [&str; 6] = ["; ", "BEGIN ", "LOOP ", "THEN ", "ELSE ", "$$ "];
-/// Each begins a compound statement, with what ends it.
+/// The opening and closing keywords of compound statements.
 const COMPOUNDS: [(&str, &str); 3] = [("FOR ", "END LOOP; "), ("IF ", "END IF; "), ("BEGIN ", "END; ")];
 
-/// The outcome of the shortest script found that fails in the same way, or of the script itself if it does not fail.
+/// Returns the outcome of the shortest script found that fails in the same way, or of the original script if it does
+/// not fail.
 pub(super) fn shorten(player: &mut Player, steps: &[Step]) -> Result<Outcome, String> {
     let best = player.play(steps)?;
     if best.failure.is_none() {
@@ -31,7 +33,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Keeps the steps if they fail as the best ones do, and says whether they did.
+    /// Runs the steps, and keeps them if they fail in the same way as the best script so far. Returns whether they did.
     fn attempt(&mut self, steps: &[Step]) -> Result<bool, String> {
         let outcome = self.player.play(steps)?;
         let kind = |outcome: &Outcome| outcome.failure.as_ref().map(|failure| failure.kind.clone());
@@ -42,7 +44,7 @@ impl Search<'_> {
         Ok(fails_alike)
     }
 
-    /// Tries the script without each run of so many steps.
+    /// Tries to remove each run of `length` consecutive steps.
     fn remove_steps(&mut self, length: usize) -> Result<(), String> {
         for start in (0..self.best.played.len()).step_by(length).rev() {
             let steps = &self.best.played;
@@ -54,7 +56,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Tries one step without each of its statements, outer ones first.
+    /// Tries to remove each statement from one step, outer statements first.
     fn remove_statements(&mut self, at: usize) -> Result<(), String> {
         let mut start = 0;
         while let Some(step) = self.best.played.get(at).filter(|step| start < step.text.len()) {
@@ -72,7 +74,7 @@ impl Search<'_> {
     }
 }
 
-/// The length of the statement that begins at this byte, if one does and a semicolon ends it.
+/// Returns the length of the statement that begins at byte `start`, if one begins there and ends with a semicolon.
 fn statement_at(text: &str, start: usize) -> Option<usize> {
     let (before, rest) = text.split_at_checked(start)?;
     if !BEFORE_STATEMENTS.iter().any(|word| before.ends_with(word)) || rest.starts_with("END") {
@@ -81,7 +83,7 @@ fn statement_at(text: &str, start: usize) -> Option<usize> {
     let Some((_, end)) = COMPOUNDS.iter().find(|(first, _)| rest.starts_with(first)) else {
         return rest.find("; ").map(|at| at + "; ".len());
     };
-    // The statement ends where it has closed all that it has opened.
+    // The statement ends at the first point where its opening and closing keywords are balanced.
     let opener = if *end == "END LOOP; " { " LOOP " } else { &rest[..=rest.find(' ')?] };
     let mut ends = rest.match_indices(end).map(|(at, _)| at + end.len());
     ends.find(|length| rest[..*length].matches(opener).count() == rest[..*length].matches(end).count())

@@ -1,13 +1,14 @@
-//! What is asked about the shapes `a` and `b`, and how closely the answers must agree.
+//! The expressions that are evaluated on the shapes `a` and `b`, and how closely their results must agree.
 
 use Agreement::{Exact, Number, PointSet};
 
 #[derive(Clone, Copy)]
 pub enum Agreement {
     Exact,
-    /// Within this part of the number, or of 1 if it is smaller.
+    /// The numbers may differ by this fraction of PostGIS's value, or of 1 if that value is smaller.
     Number(f64),
-    /// Ours is valid and of the same dimension, and each lies within this distance of the other. PostGIS judges.
+    /// Redoubt's shape must be valid and have the same dimension, and each shape must lie within this distance of the
+    /// other. PostGIS evaluates this.
     PointSet(f64),
 }
 
@@ -32,11 +33,16 @@ pub const SET_UP: &str = "
     CREATE FUNCTION overlap(a geometry, b geometry) RETURNS geometry RETURN ST_Intersection(a, b);
     CREATE FUNCTION united(a geometry) RETURNS geometry RETURN a";
 
-/// PostGIS 3.3.2 loses distances or crashes at an empty member, and cannot relate or overlay members that overlap.
-/// On the globe it overlooks a member inside a polygon. So it gets the same points in a simpler form, where Redoubt
-/// gets the collection. Where an outline crosses a segment just at the end of a line, it takes that end for an inner point too,
-/// unless the segment has a vertex there. Uniting members bends their edges, so they are intersected in pairs. Whether it sees that a ring's
-/// touch disconnects the interior depends on the ring's direction. Its rounding can make a line of a point.
+/// Helper functions that work around bugs of PostGIS 3.3.2:
+///
+/// - It loses distances or crashes on an empty member, and cannot relate or overlay members that overlap. For geography
+///   it overlooks a member inside a polygon. So it is given the same points in a simpler form, while Redoubt is given
+///   the collection.
+/// - Where an outline crosses a segment exactly at the end of a line, it treats that end as an interior point too,
+///   unless the segment has a vertex there.
+/// - A union of members distorts their edges, so members are intersected in pairs.
+/// - Whether it detects that a touching ring disconnects the interior depends on the ring's direction.
+/// - Its rounding can turn a point into a line.
 pub const SET_UP_POSTGIS: &str = "
     CREATE OR REPLACE FUNCTION filled(a geometry) RETURNS geometry LANGUAGE sql AS $$
         SELECT CASE WHEN ST_IsEmpty(a) OR ST_AsText(a) NOT LIKE '%EMPTY%' THEN a
@@ -73,7 +79,7 @@ pub const VALIDITY: Questions = &[
     (Exact, &["ST_IsValid(ST_MakeValid(filled(a)))"]),
 ];
 
-/// It is not asked where [`HAS_SLIVERS`] holds.
+/// Repairs an invalid shape. Skipped for shapes for which [`HAS_SLIVERS`] is true.
 pub const REPAIR: Questions = &[(PointSet(1e-9), &["ST_MakeValid(filled(a))"])];
 
 /// Whether PostGIS rounds one crossing of an invalid shape to two points. The sliver between them inverts the faces behind it.
@@ -81,7 +87,8 @@ pub const HAS_SLIVERS: &str = "NOT ST_IsValid(a) AND EXISTS (
     SELECT FROM ST_Dump(ST_Polygonize(ARRAY[ST_UnaryUnion(ST_Boundary(ST_CollectionExtract(filled(a), 3)))]))
     WHERE ST_Area(geom) < 1e-13)";
 
-/// It is asked only where PostGIS has an answer: for some invalid shapes it fails, or gives NULL.
+/// Repairs a shape by the `structure` method. Compared only if PostGIS returns a result: for some invalid shapes it
+/// fails or returns NULL.
 pub const STRUCTURED_REPAIR: &str = "ST_MakeValid(filled(a), 'method=structure keepcollapsed=false')";
 
 pub const STRUCTURE: Questions = &[
@@ -118,8 +125,8 @@ pub const COLLECTIONS: Questions = &[
         &[
             "ST_UnaryUnion(filled(a))",
             "ST_Union(ARRAY[filled(a), filled(b)])",
-            // PostGIS misses a point on the line of a mixed collection.
-            // The kind of an empty result depends on empty members, which only Redoubt gets.
+            // PostGIS misses a point on the line of a mixed collection. The type of an empty result depends on empty
+            // members, which only Redoubt is given.
             "CASE WHEN least(ST_Length(a) + ST_Area(a), ST_Length(b) + ST_Area(b)) > 0
                 THEN (SELECT common FROM overlap(a, b) common WHERE NOT ST_IsEmpty(common)) END",
             "ST_ConvexHull(a)",
@@ -135,7 +142,7 @@ pub const PLANAR: Questions = &[
         &[
             // PostGIS rounds the point where a line crosses itself, and so moves it off the other shape's outline.
             "CASE WHEN is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b)) END",
-            // It ignores the rule if the boxes are apart.
+            // PostGIS ignores the boundary node rule if the bounding boxes are disjoint.
             "CASE WHEN a && b AND is_relatable(a, b) THEN ST_Relate(ends_marked(a), ends_marked(b), 2) END",
             "ST_Intersects(a, b), ST_Disjoint(a, b)",
             "CASE WHEN is_relatable(a, b) THEN ARRAY[ST_Touches(a, b), ST_Crosses(a, b), ST_Overlaps(a, b),
@@ -148,7 +155,7 @@ pub const PLANAR: Questions = &[
         Number(1e-9),
         &[
             "ST_Distance(a, b)",
-            // PostGIS 3.3.2 finds no greatest distance for some shapes whose boxes meet.
+            // PostGIS 3.3.2 finds no maximum distance for some shapes whose bounding boxes intersect.
             "ST_MaxDistance(a, ST_Translate(b, 20, 3))",
             "ST_HausdorffDistance(a, b)",
             "ST_ZMax(ST_Union(a, b))",
@@ -171,13 +178,13 @@ pub const PLANAR: Questions = &[
             "ST_Centroid(a)",
         ],
     ),
-    // PostGIS's buffers leave out dents of a hundredth of their width.
+    // PostGIS's buffers omit concavities of a hundredth of their width.
     (PointSet(0.02), &["ST_Buffer(a, 0.77)", "ST_Buffer(a, -0.33)"]),
-    // PostGIS leaves a hole in the wide buffer of a line that comes back on itself.
+    // PostGIS leaves a hole in the wide buffer of a line that doubles back on itself.
     (PointSet(0.1), &["ST_Buffer(ST_CollectionExtract(a, 3), 6)"]),
 ];
 
-/// Of equal candidates, these may choose either.
+/// Functions that may choose any of several equal candidates, so they are compared only on shapes without ties.
 pub const WITHOUT_TIES: Questions = &[(
     PointSet(1e-9),
     &[
@@ -187,7 +194,7 @@ pub const WITHOUT_TIES: Questions = &[(
         "ST_Simplify(a, 0.7)",
         "ST_SimplifyVW(a, 0.7)",
         "ST_WrapX(ST_Force3D(a), ST_XMin(a) + 1, 20)",
-        // PostGIS loses thin triangles along the hull, so the points get a frame.
+        // PostGIS loses thin triangles along the hull, so a box is added around the points.
         "ST_DelaunayTriangles(ST_Collect(ARRAY[a, b, ST_Expand(ST_Collect(a, b), 3)]), 0, 1)",
         "ST_VoronoiLines(a)",
         "ST_Union(ST_CollectionExtract(a, 3), ST_CollectionExtract(b, 3), 0.001)",

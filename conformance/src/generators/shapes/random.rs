@@ -1,16 +1,16 @@
-//! Random shapes as SQL literals.
+//! Generates random shapes as SQL literals.
 
 use crate::dice::Dice;
 use std::f64::consts::TAU;
 
-/// Where shapes lie.
+/// The coordinate space in which shapes are generated.
 #[derive(Clone, Copy)]
 pub enum Space {
-    /// On a few integers, where they often touch and overlap.
+    /// A small integer grid, on which shapes often touch and overlap.
     Grid,
-    /// Anywhere in a square of side 8 at this offset.
+    /// A square with sides of length 8, at this offset.
     Plane { offset: f64 },
-    /// Around a place on the Earth; all shapes are valid.
+    /// The area around this point on the Earth. All shapes in it are valid.
     Globe { longitude: f64, latitude: f64 },
 }
 
@@ -30,13 +30,14 @@ impl Space {
         if let Space::Globe { .. } = self { "globe" } else { "plane" }
     }
 
-    /// Where a place of the square lies.
+    /// Maps a point of the 8 by 8 square to coordinates in this space.
     fn position(self, [x, y]: [f64; 2]) -> [f64; 2] {
         match self {
             Space::Grid => [x.round() + 0.0, y.round() + 0.0],
             Space::Plane { offset } => [x + offset, y + offset],
             Space::Globe { longitude, latitude } => {
-                // The square touches the globe and is seen from its center, so that segments become great circles.
+                // The square is tangent to the globe and is projected from the globe's center, so that segments become
+                // great circles.
                 let ([east, north], (sin, cos)) =
                     ([x, y].map(|along| (along - 4.0).to_radians()), latitude.to_radians().sin_cos());
                 let (out, up) = (cos - north * sin, sin + north * cos);
@@ -47,12 +48,12 @@ impl Space {
     }
 }
 
-/// What follows the name of a kind. The shapes of a case share it.
+/// Returns a random WKT dimension suffix, such as `Z` or `ZM`. The shapes of a case share it.
 pub fn dimensions(dice: &mut Dice) -> &'static str {
     ["", "", "", "Z", "M", "ZM"][dice.roll(6)]
 }
 
-/// Collections lie `depth` deep in it at most.
+/// Returns a random shape as a literal, with collections nested at most `depth` levels deep.
 pub fn shape(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
     let on_globe = matches!(space, Space::Globe { .. });
     format!("'{}'::{}", text(dice, space, dims, depth), if on_globe { "geography" } else { "geometry" })
@@ -80,7 +81,7 @@ fn text(dice: &mut Dice, space: Space, dims: &str, depth: usize) -> String {
 }
 
 fn member(dice: &mut Dice, space: Space, dims: &str, kind: &str) -> String {
-    // Z and M each lie in a plane, so that polygons are flat and all ways to interpolate agree.
+    // Z and M are linear functions of X and Y, so that polygons are flat and all interpolation methods agree.
     let position = |place: &[f64; 2]| {
         let [x, y] = space.position(*place);
         let more = dims.chars().map(|letter| format!(" {}", if letter == 'Z' { x + 2.0 * y } else { x - y }));
@@ -108,7 +109,7 @@ fn member(dice: &mut Dice, space: Space, dims: &str, kind: &str) -> String {
     }
 }
 
-/// Corners that go once around a center, in either direction.
+/// Returns vertices that go once around a center, in either direction.
 fn star(dice: &mut Dice, [x, y]: [f64; 2], radius: f64) -> Vec<[f64; 2]> {
     let (corners, turn) = (*dice.pick(&[4, 4, 5, 7, 20, 70]), *dice.pick(&[TAU, -TAU]));
     let corner = |index: i32| {

@@ -1,4 +1,4 @@
-//! Types that can be compared with each other, and their values.
+//! Families of types that can be compared with each other, and their sample values.
 
 pub const DEFINITIONS: &str = "
     SET TimeZone = 'America/New_York';
@@ -26,13 +26,14 @@ pub const DEFINITIONS: &str = "
     CREATE TYPE moodrange AS RANGE (subtype = mood)";
 
 pub struct Family {
-    /// Separated by `|`. Values are read as the first, and cast to the others.
+    /// The type names, separated by `|`. Values are parsed as the first type and cast to the others.
     pub types: &'static str,
-    /// Ascending in every type, separated by `|`. Spellings that are equal in some types are separated by `~`.
+    /// The values, separated by `|`, in ascending order for every type. Variants that are equal in some types are
+    /// separated by `~`.
     pub values: &'static str,
-    /// The methods of its indexes. With `hash`, its values can be hashed.
+    /// The index methods that support the family. `hash` also means that its values can be hashed.
     pub methods: &'static [&'static str],
-    /// Whether it is tried in unique, foreign and partition keys.
+    /// Whether the family is tested in unique, foreign and partition keys.
     pub is_key: bool,
 }
 
@@ -93,7 +94,7 @@ pub const FAMILIES: &[Family] = &[
     Family::new(HASHED, "pair|couple", r#"(1,a)~(1.0,"a ")|(1,b)|(1,)~(1.00,)|(2,a)|(,)"#),
     Family::new(HASHED, "person", "(a,sad)~(A,sad)|(a,fine)~(A,fine)|(b,sad)~(B,sad)|(c,)"),
     Family::new(HASHED, "person[]", r#"{}|{"(a,sad)"}~{"(A,sad)"}|{"(b,sad)"}~{"(B,sad)"}|{NULL}"#),
-    // Their keys count trailing blanks, a known difference (docs/sql.md).
+    // The keys of these types treat trailing spaces as significant, which is a known difference (docs/sql.md).
     Family { is_key: false, ..Family::new(ARRAY, "padded[]", PADDED_ARRAYS) },
     Family { is_key: false, ..Family::new(HASHED, "tagged", r#"(a,1)~("a ",1)|(a,2)~("a  ",2)|(b,1)|(c,)"#) },
 ];

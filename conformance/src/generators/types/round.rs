@@ -1,4 +1,4 @@
-//! The tables `a`, `b` and `c` of one family, and statements over them.
+//! Generates the tables `a`, `b` and `c` for one family of types, and statements over them.
 
 use super::families::Family;
 use super::templates::{CONDITIONS, JOINS, OF_ARRAYS, OF_FOREIGN_KEYS, OF_KEYS, OF_SCALARS, QUERIES};
@@ -14,7 +14,7 @@ impl<'a> Round<'a> {
         Round { family, dice }
     }
 
-    /// Each has a number `id` and two values, `k` and `j`.
+    /// Returns the statements that create the tables. Each has a row number `id` and two value columns, `k` and `j`.
     pub fn tables(&mut self) -> String {
         ["a", "b", "c"].map(|name| self.table(name)).concat()
     }
@@ -32,7 +32,7 @@ impl<'a> Round<'a> {
             _ => QUERIES,
         };
         let template = *self.dice.pick(templates);
-        // The same expression wherever it stands, as GROUP BY needs it.
+        // Every `{key}` is replaced with the same expression, as GROUP BY requires.
         let key = self.operand("a");
         self.expand(&template.replace("{key}", &key))
     }
@@ -85,7 +85,7 @@ impl<'a> Round<'a> {
         format!(" PARTITION BY {strategy} (k); {}", bounds.iter().enumerate().map(create).collect::<String>())
     }
 
-    /// Fills in each `{hole}` of a template.
+    /// Fills in each `{placeholder}` of a template.
     fn expand(&mut self, mut template: &str) -> String {
         let mut text = String::new();
         while let Some((before, rest)) = template.split_once('{') {
@@ -102,11 +102,12 @@ impl<'a> Round<'a> {
         match hole {
             "a" | "b" | "c" => self.operand(hole),
             "column" => self.one_of(self.family.types, '|').into(),
-            // PostgreSQL's actions reach other keys' rows if only the referencing column ignores case.
+            // PostgreSQL's referential actions affect the rows of other keys if only the referencing column ignores
+            // case.
             "referenced" if self.family.types.contains("caseless") => self.expand("{type} COLLATE caseless"),
             "referenced" => self.fill("column"),
             "type" => self.one_of(self.family.types, '|').split(' ').next().unwrap_or_default().into(),
-            // Only a value's first spelling is valid in every type.
+            // Only the first variant of a value is valid in every type.
             "literal" => {
                 format!("'{}'", self.one_of(self.family.values, '|').split('~').next().unwrap_or_default())
             }

@@ -1,6 +1,7 @@
-//! The places where values are compared. `{a}` is a value of table `a`, `{x|y}` a choice; `Round::fill` has all holes.
+//! Templates for the contexts in which values are compared. `{a}` is a value of table `a`, and `{x|y}` is a random
+//! choice. `Round::fill` defines all placeholders.
 
-/// Over `a`.
+/// Conditions on table `a`.
 pub const CONDITIONS: &[&str] = &[
     "{a} = {value}",
     "a.k = {value} AND a.k = {value}",
@@ -75,7 +76,7 @@ pub const QUERIES: &[&str] = &[
     "SELECT min(id) FROM a GROUP BY CASE WHEN id < 6 THEN k ELSE j END",
 ];
 
-/// For values that are no arrays.
+/// Statements for values that are not arrays.
 pub const OF_SCALARS: &[&str] = &[
     "SELECT id FROM a WHERE {a} {op} {ANY|ALL} (ARRAY(SELECT {b} FROM b WHERE id < {3|11}))",
     "SELECT id, array_positions(ARRAY(SELECT k FROM a ORDER BY id), k) FROM a",

@@ -1,4 +1,4 @@
-//! Commands whose bucket refuses or is slow.
+//! Tests commands whose bucket rejects requests or is slow.
 
 use super::ROWS;
 use crate::paused::Paused;
@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 
 const BACKTRACK: &[&str] = &["backtrack", "--name", "p"];
 
-/// It has no rows, and had a hundred at its restore point.
+/// Creates a stopped cluster whose table is empty, but had a hundred rows at its restore point.
 fn stopped_cluster(url: &Path) -> Home {
     let home = Home::new("stopped");
     let server = start(&home.0, &["--copies=1", &archived_at(url)]);
@@ -53,7 +53,7 @@ fn a_slow_store_gets_the_end_of_a_backtrack_and_gives_it_to_a_promotion() {
     assert_eq!(standby.psql(ROWS), "100");
 }
 
-/// An etcd with a new cluster of one copy, and the option that joins it.
+/// Starts an etcd with a new single-copy cluster. Returns it and the option that joins the cluster.
 fn cluster_of_machines(dir: &Path) -> (Daemon, String) {
     let port = unused_ports(2);
     let [url, peer] = [port, port + 1].map(|port| format!("http://127.0.0.1:{port}"));

@@ -1,4 +1,4 @@
-//! The extension `aws_s3`. The server's environment has valid keys, which it must never use.
+//! Tests the extension `aws_s3`. The server's environment has valid credentials, which it must never use.
 
 use crate::{Home, start};
 use redoubt_conformance::Server;

@@ -1,4 +1,4 @@
-//! Restores and servers that outlast their bucket's troubles, and their own keys.
+//! Tests that restores and servers survive bucket failures and the rotation of their credentials.
 
 use super::{ROWS, give_keys};
 use crate::{Home, archived_at, ask_new, ask_restored, restore, start, start_as, verify, wait_until};
@@ -28,7 +28,7 @@ fn with_seaweedfs() {
     });
 }
 
-/// A base backup, and a hundred rows in the log after it.
+/// Fills an archive with a base backup and, in the log after it, a hundred rows.
 fn fill(url: &Path) {
     let home = Home::new("filled");
     let server = start(&home.0, &["--copies=1", &archived_at(url)]);
@@ -36,7 +36,7 @@ fn fill(url: &Path) {
     assert_eq!(server.stop(), Some(0));
 }
 
-/// Returns when the restore has met a failure that outlasts the client's own retries.
+/// Starts a restore, and returns once it has hit a failure that persists beyond the S3 client's own retries.
 fn begin_restore(url: &Path, home: &Home) -> Child {
     let (log, mut command) = (home.0.with_extension("said"), Command::new(redoubt_binary()));
     give_keys(&mut command).args(["restore", "--copies=1", "--from"]).arg(url).arg("-D").arg(&home.0);
@@ -124,7 +124,8 @@ fn renewed_keys_are_read(store: &Store) {
     wait_until("it archives", || server.try_psql("SELECT pg_switch_wal()").is_ok());
 }
 
-/// The command has keys, and every endpoint that its environment could name is a link of this test that refuses.
+/// The command has credentials, and every endpoint that its environment could name is a proxy of this test that rejects
+/// all requests.
 fn the_endpoint_of_the_url_counts(store: &Store) {
     let ((url, _link), (other, link)) = (store.location("role"), store.location("role"));
     link(Link::RefusingSome("", "403 Access Denied"));

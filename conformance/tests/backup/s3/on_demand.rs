@@ -1,4 +1,5 @@
-//! Clones and restores on one machine that read from a bucket. `cluster/machines/on_demand.rs` has those on several.
+//! Tests single-machine clones and restores that read from a bucket on demand. `cluster/machines/on_demand.rs` covers
+//! several machines.
 
 use super::listener;
 use crate::{Home, archived_at, clone, count, redoubt, restore, start, start_as, wait_until};
@@ -9,7 +10,7 @@ use std::path::Path;
 use std::thread;
 
 const ON_DEMAND: [&str; 2] = ["--on-demand", "--copies=1"];
-/// Each row has a page of its own, and 320 bytes that do not compress.
+/// A table in which each row has its own page, with 320 incompressible bytes.
 const TABLE: &str =
     "CREATE TABLE t (n int PRIMARY KEY, noise bytea, filler char(400) DEFAULT '') WITH (fillfactor = 10)";
 const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
@@ -30,7 +31,7 @@ fn grow(parent: &Server, rows: u32) {
     parent.psql("UPDATE t SET noise = 'later' WHERE n = 7; COMMIT; SELECT pg_switch_wal()");
 }
 
-/// Starts a server whose work in the background waits at a step.
+/// Starts a server whose background work pauses at `step`.
 fn start_up_to(home: &Home, step: &str) -> Server {
     let steps = home.0.with_file_name(step);
     fs::create_dir(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");
@@ -74,14 +75,14 @@ fn a_restore_answers_while_it_fills_its_nodes() {
     let Some(store) = Store::start() else { return };
     let (home, (url, link)) = (Home::new("parent"), store.watched_location(listener(), "filling"));
     let (parent, link) = (parent(&home, &store.location("filling").0), || link.lock().expect("no panic"));
-    // More than the 64 MB that are kept unpacked.
+    // This exceeds the 64 MB that are cached uncompressed.
     grow(&parent, 12_000);
     let new = restored(&url);
     let server = start_up_to(&new, "clone-opened");
     let row = |n: u32| server.try_psql(&format!("SELECT length(noise) FROM t WHERE n = {n}"));
     assert_eq!([row(1), row(6000)], [Ok("320".into()), Ok("320".into())]);
 
-    // One session waits for the bucket, and another reads a page of a part that is here.
+    // One session waits for the bucket, while another reads a page from a part that is already local.
     *link() = Link::AboutToHoldImages;
     thread::scope(|scope| {
         let waiting = scope.spawn(|| row(9000));
@@ -112,7 +113,7 @@ fn a_restore_answers_while_it_fills_its_nodes() {
     server.assert_integrity();
 }
 
-/// The size of the nameless files in a server's origin, rounded up to whole parts.
+/// Returns the size of the unlinked files in a server's `origin` directory, rounded up to whole parts.
 fn unpacked_mb(server: &Server) -> u64 {
     let open = fs::read_dir(format!("/proc/{}/fd", server.pid())).expect("a process").flatten();
     let is_in_origin = |file: &fs::DirEntry| {
@@ -137,7 +138,7 @@ fn the_head_of_a_large_volume_follows_writes_to_few_parts_closely() {
         let child = clone(&url, &ON_DEMAND);
         let sorted =
             ["changes", "images"].iter().flat_map(|kind| fs::read_dir(child.0.join("origin").join(kind)));
-        // The fourth field of a name is the size of the content.
+        // The fourth field of a file name is the size of its content.
         let bytes = |file: fs::DirEntry| file.file_name().to_str()?.split('-').nth(3)?.parse::<u64>().ok();
         sorted.flatten().flatten().filter_map(bytes).sum::<u64>() < 2 << 20
     });

@@ -1,4 +1,4 @@
-//! A store that throttles, refuses a part of the work, or delivers a write late.
+//! Tests a store that throttles, rejects some requests, or applies a write late.
 
 use super::{ROWS, listener};
 use crate::ownership::run;
@@ -33,7 +33,7 @@ pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &Store) {
         "statement_timeout=5min",
     ];
     let server = start(&home.0, &settings);
-    // A megabyte that cannot be packed.
+    // This is one megabyte of incompressible data.
     server.psql(
         "CREATE TABLE noise AS SELECT string_agg(sha512((n * 99 + m)::text::bytea), '')
              FROM generate_series(1, 600) n, generate_series(1, 25) m GROUP BY n;
@@ -45,7 +45,7 @@ pub(super) fn a_bulk_load_does_not_outrun_a_slow_store(store: &Store) {
     link(Link::Sound);
     assert_eq!(count(&url, "windows"), 1, "{}", Server::log(&home.0));
     assert_eq!(ask_restored(&url, &[], ROWS), "30000");
-    // At the throttle's rate this would time out.
+    // If it were still throttled, this load would time out.
     link(Link::Silent);
     server.psql(load);
     server.kill();
@@ -77,7 +77,7 @@ pub(super) fn a_base_backup_resumes(store: &Store) {
     resumes_at(2);
     server.psql("DELETE FROM t WHERE n % 2 = 0");
     server.kill();
-    // The next writer gets nowhere if it begins anew.
+    // If the next writer restarted the backup from the first part, it would never finish.
     throttle_part("-0-0 ");
     let server = start(&home.0, &[&archived_at(&url)]);
     wait_until("it is done", || count(&url, "windows") == 1);
@@ -93,7 +93,7 @@ pub(super) fn a_base_backup_resumes(store: &Store) {
     assert_eq!(ask_restored(&url, &["--lsn", first.as_str().expect("an LSN")], ROWS), "3000");
 }
 
-/// A copy reads the owner's object, and writes it after the original has been started again.
+/// A copy of the server reads the owner object, and writes it after the original has been restarted.
 pub(super) fn a_late_conditional_write_fails(store: &Store) {
     let (home, (url, link)) = (Home::new("late"), store.watched_location(listener(), "late"));
     let (state, other) = (|| link.lock().expect("no panic"), home.0.with_file_name("copy"));

@@ -1,4 +1,4 @@
-//! Another region: a network namespace that has nothing but its loopback interface.
+//! Simulates another region with a network namespace that has only a loopback interface.
 
 use redoubt_conformance::say_skipped;
 use rustix::thread::move_into_link_name_space;
@@ -6,7 +6,7 @@ use std::fs::File;
 use std::os::fd::AsFd;
 use std::process::Command;
 
-/// Without the right to make a namespace it is the test's own.
+/// A separate network namespace, or the test's own if it lacks the privilege to create one.
 pub(super) struct Region(Option<File>);
 
 impl Region {
@@ -17,7 +17,7 @@ impl Region {
         };
         let is_made = ip(format!("netns add {name}")) && ip(format!("-n {name} link set lo up"));
         let namespace = File::open(format!("/run/netns/{name}")).ok().filter(|_| is_made);
-        // It lasts for as long as the file is open.
+        // The namespace exists for as long as the file is open.
         ip(format!("netns del {name}"));
         if namespace.is_none() {
             say_skipped("a standby in a network namespace", "ip netns add has failed");
@@ -25,7 +25,7 @@ impl Region {
         Region(namespace)
     }
 
-    /// The sockets and processes that `work` makes are in the region.
+    /// Runs `work` so that the sockets and processes that it creates are in the region.
     pub(super) fn run<T>(&self, work: impl FnOnce() -> T) -> T {
         let Some(namespace) = &self.0 else { return work() };
         let home = File::open("/proc/thread-self/ns/net").expect("its own namespace");

@@ -1,8 +1,9 @@
-//! What a cutover names, rehearses and mends.
+//! Tests what a cutover reports, checks in a dry run, and repairs.
 
 use super::*;
 
-/// Its body finds `day_of` only by the database's search path, and gives another day in UTC.
+/// A function whose body finds `day_of` only through the database's search path, and which returns a different day in
+/// UTC.
 const LOCAL_DAY: &str =
     "CREATE SCHEMA lib; CREATE FUNCTION lib.day_of(timestamptz) RETURNS date IMMUTABLE RETURN $1::date;
     SET search_path = public, lib;
@@ -81,7 +82,7 @@ fn users_code_runs_under_the_databases_settings() {
 #[test]
 fn money_keeps_its_units_under_the_targets_locale() {
     let (servers, mut old, mut new) = Servers::start();
-    // There, "$2.50" means 250 pesos.
+    // In this locale, "$2.50" means 250 pesos.
     new.run("ALTER DATABASE postgres SET lc_monetary = 'es_AR.UTF-8'");
     old.run("CREATE TABLE price (id int PRIMARY KEY, amount money); INSERT INTO price VALUES (1, '1.50')");
     servers.succeeds(&[], &[]);
@@ -199,7 +200,7 @@ fn a_stuck_table_shows_its_error_and_is_copied_again() {
     );
     old.run("ALTER TABLE t ADD passing int; INSERT INTO t VALUES (2); ALTER TABLE t DROP passing");
     assert!(!servers.succeeds(&["--recopy"], &["copying 1 tables"]).contains("creating slot"));
-    // No copy of one table gets past a name that the target has never had.
+    // Recopying one table cannot get past a table name that never existed on the target.
     old.run("ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (3); ALTER TABLE u RENAME TO t");
     servers.succeeds(&["--recopy"], &["stuck at table public.u", "copying 2 tables"]);
     let slot = new.run("SELECT subname FROM pg_subscription");
@@ -299,7 +300,7 @@ fn a_second_try_makes_the_roles_of_the_first_anew() {
              ALTER ROLE clerk SET search_path = sales; ALTER ROLE clerk SET work_mem = '5MB'; ALTER ROLE shared SET work_mem = '6MB';
              CREATE TABLE t (n int PRIMARY KEY CHECK (n < 0 OR current_database() = 'postgres')); INSERT INTO t VALUES (1)",
         );
-        // The first try ends before the roles' settings, and the second after them.
+        // The first attempt ends before the roles' settings are copied, and the second after that.
         target(&mut servers, "shop");
         servers.fails(&[], &["violates check constraint"]);
         servers.succeeds(&["--abort"], &[]);
@@ -308,7 +309,7 @@ fn a_second_try_makes_the_roles_of_the_first_anew() {
         servers.succeeds(&[], &[]);
         new.check("SELECT 'search_path=sales' = ANY (rolconfig) FROM pg_roles WHERE rolname = 'clerk'", "t");
         assert!(!servers.succeeds(&["--check"], &[]).contains("unfinished"));
-        // While it follows, they are its own.
+        // While an import is replicating, the roles belong to it.
         target(&mut servers, "other");
         servers.succeeds(&["--check"], &["ROLE clerk is on the target already"]);
         target(&mut servers, "shop");
@@ -339,7 +340,7 @@ fn no_import_takes_over_a_role_that_is_in_use() {
         "42501 permission denied to set parameter \"redoubt_import.unfinished\"",
     );
     servers.succeeds(&[], &[]);
-    // As another import would have made them.
+    // Mark the roles as another import would have.
     new.run(&["shared", "stranger"].map(mark).join("; "));
     servers.succeeds(&["--cutover"], &[]);
     new.check("SELECT rolname FROM pg_roles WHERE rolconfig::text ~ 'unfinished'", "stranger");

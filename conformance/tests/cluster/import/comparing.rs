@@ -1,4 +1,4 @@
-//! A comparison neither passes over a difference nor makes one up.
+//! Tests that the comparison of source and target neither misses a difference nor reports a false one.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! A database in `en_US.UTF-8` keeps its order.
+//! Tests that an imported `en_US.UTF-8` database keeps its sort order.
 
 use super::{Servers, uri};
 use crate::replication::Postgres;
@@ -21,7 +21,7 @@ fn the_order_is_chosen_and_compared() {
     servers.target = uri(servers.redoubt.port, "english");
     servers.succeeds(&["--check"], &["No problems found"]);
 
-    // The version says what RDS would, but the library sorts as before.
+    // Set the collation version that RDS would report. The library still sorts as before.
     admin.run("UPDATE pg_database SET datcollversion = '2.26-59.amzn2' WHERE datname = 'english'");
     servers.succeeds(&["--check"], &["warning: the target sorts text differently"]);
 

@@ -1,4 +1,4 @@
-//! A database with PostGIS.
+//! Tests the import of a database that uses PostGIS.
 
 use super::{Servers, printed};
 use crate::replication::Postgres;
@@ -47,7 +47,7 @@ fn a_live_postgis_database_is_imported() {
 fn unused_companions_of_postgis_are_left_out() {
     let home = scratch_dir("import");
     let suite = copy_with_postgis(&home).expect("PostGIS");
-    // Debian links these when it installs the packages.
+    // Debian creates these files as links when it installs the packages.
     for name in ["postgis_topology", "postgis_tiger_geocoder"] {
         let file = |end| suite.root.join(format!("usr/share/postgresql/15/extension/{name}{end}.control"));
         std::fs::copy(file("-3"), file("")).expect("copied");

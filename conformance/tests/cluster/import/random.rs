@@ -1,14 +1,15 @@
-//! A random schema is imported under random writes and DDL. The dumps are then equal, or the cutover has named the difference.
+//! Imports a random schema during random writes and DDL. Afterwards the dumps must be equal, or the cutover must have
+//! reported the difference.
 
 use super::*;
 use redoubt_conformance::Dice;
 use redoubt_conformance::generators::SchemaHistory;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of the history's steps.
+/// The number of steps of the DDL history after which the import starts.
 const IMPORTED_AFTER: usize = 16;
 const SESSION: &str = "SET search_path = app, lib, public";
-/// Each table with its first column of integers.
+/// Lists each table with its first integer column.
 const TABLES: &str = "SELECT DISTINCT ON (relname) relname, attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
     WHERE relnamespace = 'app'::regnamespace AND relkind = 'r' AND atttypid IN (20, 23) ORDER BY relname, attnum";
 const IDENTITIES: &[&str] = &[
@@ -25,7 +26,7 @@ const WRITES: &[&str] = &[
     "TRUNCATE $t; INSERT INTO $t ($c) VALUES ($n)",
 ];
 
-/// `SEEDS=3..9` chooses others.
+/// Set `SEEDS=3..9`, for example, to run other seeds.
 #[test]
 fn a_random_database_arrives_whole_or_the_difference_is_named() {
     let seeds = std::env::var("SEEDS").unwrap_or_else(|_| "0..3".into());
@@ -57,7 +58,7 @@ fn import(seed: u64) {
             done = old.attempt(sql).ok().map(|_| sql.to_owned());
             Ok(done.is_some())
         });
-        // The operator repeats changes on the target, but forgets those of functions now and then.
+        // The simulated operator repeats changes on the target, but sometimes omits changes of functions.
         if let Some(sql) = done.filter(|_| is_change == Ok(true))
             && !(sql.contains("DEFAULT") && sql.contains("FUNCTION") && dice.in_hundred(50))
         {
@@ -82,7 +83,8 @@ fn import(seed: u64) {
     }
 }
 
-/// The schema's constraints refuse some, but the import's publications must not.
+/// Runs a random template on a random table. The schema's constraints may reject it, but the import's publications must
+/// not.
 fn on_some_table(server: &mut Client, dice: &mut Dice, templates: &[&str]) {
     let tables = server.run(TABLES);
     let (table, column) = dice.pick(&Vec::from_iter(tables.lines())).split_once('|').expect("two columns");
@@ -94,7 +96,7 @@ fn on_some_table(server: &mut Client, dice: &mut Dice, templates: &[&str]) {
     assert!(!server.attempt(&sql).is_err_and(|error| error.starts_with("55000")), "{sql}");
 }
 
-/// Runs the command, and takes its advice until it succeeds.
+/// Runs the command repeatedly, following the advice in its errors, until it succeeds.
 fn insist(servers: &Servers, arguments: &[&str]) -> String {
     let mut choices = BTreeSet::new();
     loop {
@@ -129,7 +131,7 @@ fn insist(servers: &Servers, arguments: &[&str]) -> String {
     }
 }
 
-/// The words or the sorted rows of each object in a plain dump, by the name that the import has for it.
+/// Returns the words or the sorted rows of each object in a plain dump, keyed by the name that the import uses for it.
 fn objects(uri: &str) -> BTreeMap<String, Vec<String>> {
     let (mut objects, mut name) = (BTreeMap::<String, Vec<String>>::new(), String::new());
     for line in printed(Command::new("pg_dump").arg(uri), true, &[]).lines() {

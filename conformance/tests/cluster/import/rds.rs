@@ -1,10 +1,11 @@
-//! A PostgreSQL that is set up to look like Amazon RDS.
+//! Tests the import from a PostgreSQL server that is set up to look like Amazon RDS.
 
 use super::{LEFT_ON_SOURCE, Servers, uri};
 use crate::replication::{Postgres, wait_for};
 use crate::{Client, local};
 
-/// REPLICATION stands in for `rds_replication`, which means nothing to PostgreSQL.
+/// Creates the roles of the RDS service. REPLICATION stands in for `rds_replication`, which has no effect in
+/// PostgreSQL.
 const SERVICE: &str = "
     CREATE USER rdsadmin SUPERUSER; ALTER ROLE rdsadmin SET role = rdsadmin; ALTER ROLE rdsadmin IN DATABASE postgres SET work_mem = 99;
     CREATE ROLE rdsrepladmin REPLICATION; CREATE USER rdstopmgr IN ROLE pg_monitor;

@@ -1,4 +1,4 @@
-//! `redoubt status`, `reload` and `stop` in the directories of members.
+//! Tests `redoubt status`, `reload` and `stop` in the directories of individual members.
 
 use super::loopback::{Site, refused};
 use crate::{local, wait};
@@ -32,7 +32,7 @@ fn each_member_is_stopped_by_itself_and_missed_by_the_others() {
     site.stop("etcd");
     wait_for(&site, "i1", "the metadata store cannot be read");
 
-    // It has no lock or socket yet.
+    // At this point the instance has no lock or socket yet.
     site.start("i2");
     wait("it waits", || site.log("i2").contains("waiting for the metadata store"));
     // The command may also report that it cannot read the shared configuration.

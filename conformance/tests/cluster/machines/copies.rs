@@ -1,4 +1,4 @@
-//! Volumes with one copy or three, in every topology.
+//! Tests volumes with one or three copies, in every topology.
 
 use super::loopback::{Site, refused};
 use crate::{local, wait};
@@ -6,14 +6,14 @@ use redoubt_conformance::{Server, members};
 use serde_json::json;
 use std::path::Path;
 
-/// It makes the volume grow.
+/// Creates a table that is large enough to grow the volume.
 const FILL: &str =
     "CREATE TABLE t WITH (fillfactor = 10) AS SELECT i, repeat('x', 500) FROM generate_series(1, 1100) i";
 const COUNT: &str = "SELECT count(*) FROM t";
 
 #[track_caller]
 fn wait_for_status(dir: &Path, copies: usize, missing: i32, tolerated: i32) {
-    // Six are tried embedded, where all segments are full: any three have the data.
+    // Six copies are tested in embedded mode, where all segments are full segments, so any three have the data.
     let data = if copies == 6 { 3 } else { tolerated };
     wait("the status", || {
         let status = members::status(dir);

@@ -1,4 +1,5 @@
-//! What an operator of Kubernetes asks of members: commands that can be repeated, and a configuration that is given whole.
+//! Tests what a Kubernetes operator needs from members: idempotent commands, and a configuration that is replaced as a
+//! whole.
 
 use super::loopback::{Site, refused};
 use crate::{local, wait};
@@ -11,7 +12,7 @@ const SHOWN: &str =
     "SELECT concat_ws(' ', current_setting('work_mem'), current_setting('effective_cache_size'),
     current_setting('archive_mode'), (SELECT count(*) FROM pg_hba_file_rules))";
 
-/// A cluster of one copy, with its node.
+/// Creates a single-copy cluster with one node.
 fn declared_site() -> Site {
     let mut site = Site::new();
     site.zones = "a";
@@ -37,7 +38,7 @@ fn replace(site: &Site, settings: &str, rules: &str) -> Result<String, String> {
     site.shell(&format!("'{}' ctl config replace -D n1 <input", redoubt_binary().display()))
 }
 
-/// A stopped server with other settings, and its archive in `archive`.
+/// Creates a stopped server with different settings, and its archive in `archive`.
 fn make_source(site: &Site) {
     let server = Server::start(&site.home.join("old"));
     server.psql("ALTER SYSTEM SET archive_mode = on");
@@ -95,7 +96,7 @@ fn a_restore_can_be_repeated_and_keeps_the_configuration() {
     let restore =
         |name| site.run(&format!("restore --if-missing --from archive -D {name}")).expect("no error");
     assert!(restore("i1").starts_with("restored"));
-    // As if it had been killed while it moved its files up, and before that.
+    // Simulate restores that were killed while moving their files into place, and before that.
     site.shell("mkdir -p i{1,2}/unfinished-restore && mv i1/{tls,REDOUBT_VERSION} i1/unfinished-restore")
         .expect("moved");
     for name in ["i1", "i1", "i2"] {
@@ -105,7 +106,7 @@ fn a_restore_can_be_repeated_and_keeps_the_configuration() {
     assert_eq!([site.sql("TABLE t"), site.sql(SHOWN)], ["42", "7MB 3GB on 1"]);
 }
 
-/// Has the next member or command wait at a step of its work. Returns the file that is there while it does.
+/// Makes the next member or command pause at a step. Returns the file that exists while it is paused.
 fn wait_at(site: &mut Site, step: &str) -> std::path::PathBuf {
     let steps = site.home.join("steps");
     fs::create_dir_all(&steps).and_then(|()| fs::write(steps.join(step), "")).expect("written");

@@ -1,4 +1,4 @@
-//! A machine that stops ends the sessions on it and through it between their transactions.
+//! Tests that a stopping machine ends the sessions that run on it or are routed through it, between their transactions.
 
 use super::loopback::{Site, refused};
 use crate::{Client, WHO, local, wait};
@@ -6,7 +6,7 @@ use crate::{Client, WHO, local, wait};
 const DRAINED: &str = "57P01 terminating connection because a server is stopping";
 const OPEN: &str = "BEGIN; INSERT INTO t DEFAULT VALUES";
 
-/// Instance 1 is the writer, and instance 2 its reader.
+/// Starts a cluster in which instance 1 is the writer and instance 2 is its reader.
 fn two_machines(drain_s: u32) -> Site {
     let mut site = Site::new();
     site.start("etcd");
@@ -34,7 +34,7 @@ fn wait_for_reader(site: &Site, who: &str) {
 #[test]
 fn transactions_end_before_their_machine_stops() {
     let mut site = two_machines(600);
-    // The second comes to pass from machine 2 through machine 1 and back.
+    // After the failover, the second session is routed from machine 2 through machine 1 and back.
     let [moved, returned] = [1, 2].map(|id| Client::connect(site.port(id)));
     site.run("ctl failover -D i1").expect("switched");
     wait_for_reader(&site, "instance-1|t");
@@ -52,7 +52,7 @@ fn transactions_end_before_their_machine_stops() {
         client.run("COMMIT");
         client.check("INSERT INTO t DEFAULT VALUES", DRAINED);
     }
-    // The idle clients have not closed their sockets.
+    // The instance must exit although the idle clients have not closed their sockets.
     site.wait_for_end("i1");
     elsewhere.check("SELECT count(*) FROM t", "3");
     site.start("i1");

@@ -1,4 +1,4 @@
-//! Copies of the directories of running members.
+//! Tests copies of the data directories of running members.
 
 use super::loopback::{Site, refused};
 use crate::{local, wait};
@@ -14,7 +14,7 @@ fn a_copy_of_a_cluster_does_not_dial_the_nodes_of_the_original() {
     pids.iter().for_each(|pid| members::wait_until_stopped(pid));
     site.shell(&format!("cp -a original copy; kill -CONT {}", pids.join(" "))).expect("signalled");
 
-    // The writer has looked for its node before that is started.
+    // Start the writer first, so that it looks up its node before the copy's node is running.
     let (dir, port) = (site.home.join("copy"), site.port(2));
     let _writer =
         members::Member::run(&dir, &["writer", "-p", &port.to_string(), "-cunix_socket_directories="]);
@@ -43,7 +43,7 @@ fn a_member_runs_once() {
     );
     site.sql("INSERT INTO t VALUES (2)");
 
-    // A node that is moved while it stands still does not come back beside its successor.
+    // A node that is moved while it is suspended exits when it resumes, instead of running alongside its successor.
     let first = site.home.join("n1");
     members::signal(&first, "node-1", "-STOP");
     site.shell("rm -r n2; cp -a n1 n2").expect("copied");

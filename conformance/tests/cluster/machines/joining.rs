@@ -1,4 +1,5 @@
-//! Who gets into a cluster on several machines: tokens, removed members, access to etcd, and members of an earlier release.
+//! Tests who can join a multi-machine cluster: join tokens, removed members, access to etcd, and members from an
+//! earlier release.
 
 use super::loopback::{NODES, Site, refused};
 use crate::{local, wait};
@@ -39,7 +40,7 @@ fn tokens_end_and_removed_members_stay_out() {
     refused(site.run("cluster remove-instance 2 -D n1"), "the cluster has no instance 2");
 }
 
-/// Without common names, which etcd's gateway does not take together with passwords.
+/// Creates certificates without common names, which etcd's gateway does not accept together with passwords.
 pub(super) fn make_certificates(site: &Site) {
     let write = |name: String, pem: String| fs::write(site.home.join(name), pem).expect("written");
     let draft = |name: &str| {
@@ -87,7 +88,8 @@ fn etcd_with_tls_and_passwords() {
     }
     site.environment.insert("REDOUBT_JOIN", site.run(&init).expect("a token"));
     site.start("n1");
-    // The directory remembers how to log in, and the running node does so again when etcd has forgotten it.
+    // The directory stores the etcd credentials, and the running node logs in again after a restart of etcd has
+    // invalidated its session.
     site.environment.clear();
     site.stop("etcd");
     site.start("etcd");
@@ -95,7 +97,7 @@ fn etcd_with_tls_and_passwords() {
     site.wait_for_end("n1");
 }
 
-/// Recorded by `upgrade/make-machines`.
+/// The directories were recorded by `upgrade/make-machines`.
 #[test]
 fn three_machines_of_format_3_open() {
     let mut site = Site::new();

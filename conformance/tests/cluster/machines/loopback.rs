@@ -1,5 +1,5 @@
-//! A cluster of joined members and its etcd, all on the loopback interface. Members are named as their directories:
-//! `n1` is node 1, `i2` instance 2.
+//! A test cluster of joined members and its etcd, all on the loopback interface. Members are named after their
+//! directories: `n1` is node 1, and `i2` is instance 2.
 
 use crate::{Client, MACHINE, local, reserve_ports, wait};
 use redoubt_conformance::{ShiftedClock, etcd, redoubt_binary, scratch_dir};
@@ -17,11 +17,12 @@ const INSTANCE_SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=8MB
 pub struct Site {
     pub home: PathBuf,
     pub environment: BTreeMap<&'static str, String>,
-    /// etcd then takes `ca.pem`, `etcd.pem` and `etcd.key` from `home`, and asks clients for certificates.
+    /// Whether etcd uses TLS. It then reads `ca.pem`, `etcd.pem` and `etcd.key` from `home`, and requires client
+    /// certificates.
     pub has_tls: bool,
-    /// Those of the nodes, again and again.
+    /// The nodes' zones, one letter each, assigned cyclically.
     pub zones: &'static str,
-    /// For the members that are started next.
+    /// Extra arguments for the members that are started next.
     pub arguments: String,
     pub clock: Option<ShiftedClock>,
     running: BTreeMap<String, Child>,
@@ -48,7 +49,7 @@ impl Site {
         }
     }
 
-    /// With etcd running and the cluster made, but no member.
+    /// Starts etcd and initializes the cluster, without starting any member.
     pub fn initialised() -> Self {
         let mut site = Self::new();
         site.start("etcd");
@@ -65,7 +66,7 @@ impl Site {
         self.first_port
     }
 
-    /// An instance's cluster address. Its Data API is five ports further.
+    /// Returns the port of an instance's cluster address. Its Data API is five ports higher.
     pub fn port(&self, instance: u16) -> u16 {
         self.first_port + 6 * instance
     }
@@ -74,7 +75,7 @@ impl Site {
         format!("{}://{}", if self.has_tls { "https" } else { "http" }, local(self.etcd_port()))
     }
 
-    /// Waits for each until it serves; for an instance, until it has joined.
+    /// Starts the named members. Waits until each one serves or, for an instance, until it has joined.
     pub fn start(&mut self, names: &str) {
         for name in names.split(' ') {
             let (id, url) = (name[1..].parse::<u16>().unwrap_or(0), self.etcd_url());
@@ -128,7 +129,7 @@ impl Site {
         self.shell(&format!("kill {}", self.running[name].id())).expect("signalled");
     }
 
-    /// With all its processes.
+    /// Kills a member with all its processes.
     pub fn kill(&mut self, name: &str) {
         self.shell(&format!("kill -9 -- -{}", self.running[name].id())).expect("signalled");
         self.wait_for_end(name);
@@ -149,7 +150,7 @@ impl Site {
         command
     }
 
-    /// What `redoubt` prints, or why it failed.
+    /// Runs a `redoubt` command, and returns its output or its error message.
     pub fn run(&self, words: &str) -> Result<String, String> {
         output(&mut self.command(redoubt_binary(), words))
     }
@@ -167,7 +168,7 @@ impl Site {
         Client::connect_at(local(self.port(instance)), "postgres")?.attempt(sql)
     }
 
-    /// Through instance 1, again until it succeeds.
+    /// Runs SQL through instance 1, retrying until it succeeds.
     #[track_caller]
     pub fn sql(&self, sql: &str) -> String {
         let mut rows = String::new();

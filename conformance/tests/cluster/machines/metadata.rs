@@ -1,4 +1,4 @@
-//! Metadata that are stale, lost or out of reach, and answers of etcd that get lost.
+//! Tests metadata that is stale, lost or unreachable, and lost responses from etcd.
 
 use super::loopback::{NODES, Site, refused};
 use crate::{local, wait};
@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-/// A table of more pages than a protection group has.
+/// Returns SQL that creates a table with more pages than one protection group holds.
 fn grow(table: &str) -> String {
     format!(
         "CREATE TABLE IF NOT EXISTS {table} WITH (fillfactor = 10) AS SELECT repeat('x', 500) FROM generate_series(1, 1100)"
@@ -20,7 +20,7 @@ fn count(tables: &str) -> String {
     format!("SELECT {}", counts.join(" + "))
 }
 
-/// As `ID:SECRET`.
+/// Creates an access key and returns it as `ID:SECRET`.
 fn create_key(site: &Site, dir: &str) -> String {
     let printed = site.run(&format!("ctl access-key create postgres -D {dir}")).expect("a key");
     printed.replace("AWS_ACCESS_KEY_ID=", "").replace("\nAWS_SECRET_ACCESS_KEY=", ":")
@@ -52,13 +52,13 @@ fn an_old_backup_of_etcd_is_brought_up_to_date() {
     site.wait_for_end("n1");
     site.stop("i1 n2 n3 n4 n5 n6 n7");
     with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
-    // Without zone c, every quorum needs the node that the backup does not know.
+    // Without zone c, every quorum needs the node that is missing from the etcd backup.
     site.start("n2 n3 n4 n7 i1");
     assert_eq!(site.sql(&count("a")), "1100");
     assert_eq!(site.run("ctl access-key list -D n2").as_deref(), Ok(""));
     refused(site.run("node -D n1"), "node 1");
 
-    // Under a running writer, and then under running nodes.
+    // Restore old backups of etcd while the writer is running, and then while only the nodes are.
     site.start("n5 n6");
     with_etcd_stopped(&mut site, "rm -r etcd && cp -a backup etcd");
     site.sql(&grow("b"));
@@ -131,15 +131,16 @@ fn the_files_of_one_machine_are_rebuilt_at_its_start() {
     }
 }
 
-/// Base64 of the beginnings of keys, as requests have them.
+/// The Base64 prefixes of etcd keys, as they appear in requests.
 const GROUP_KEY: &str = "L3JlZG91YnQvbWFpbi9ncm91cC0w";
 const VOLUME_KEY: &str = "L3JlZG91YnQvbWFpbi92b2x1bWU=";
 
-/// etcd applies every transaction, and the first answer to each is lost.
+/// The state of a proxy through which etcd applies every transaction, but the first response to each is lost.
 #[derive(Default)]
 struct Losses {
     seen: HashSet<String>,
-    /// Once a group has been named, so is every answer to the transaction that counts it.
+    /// If set, then once a protection group has been published, every response to the transaction that adds it to the
+    /// volume is lost too.
     is_armed: bool,
     is_group_named: bool,
 }

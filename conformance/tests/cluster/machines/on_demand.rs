@@ -1,4 +1,4 @@
-//! Clones and restores on several machines that read their origin from the parent's archive.
+//! Tests multi-machine clones and restores that read their pages on demand from the parent's archive.
 
 use super::loopback::{Site, refused};
 use crate::{Client, local, wait};
@@ -9,7 +9,8 @@ use std::net::TcpListener;
 
 const DIGEST: &str = "SELECT count(*), sum(hashtext(n || noise::text)) FROM t";
 
-/// Three nodes without a volume, and the cluster `old`. Each of its rows has a page, and the last change is only in its log.
+/// Starts three nodes without a volume, and the parent cluster `old`. Each of its rows has its own page, and its last
+/// change is only in the log.
 fn site_with_parent(archive: &str, rows: u32) -> (Site, Server) {
     let mut site = Site::new();
     site.zones = "abc";
@@ -50,7 +51,7 @@ fn clone_command(site: &Site, from: &str) -> String {
     format!("ctl clone i1 --on-demand --if-missing -D {from} --join {}", site.environment["REDOUBT_JOIN"])
 }
 
-/// Returns when what `begin` starts waits at a step.
+/// Calls `begin`, and returns once the process that it starts has paused at `step`.
 fn up_to<T>(site: &mut Site, step: &str, begin: impl FnOnce(&mut Site) -> T) -> T {
     let waiting = site.home.join("waiting");
     let _none_waited = fs::remove_file(&waiting);
@@ -60,7 +61,7 @@ fn up_to<T>(site: &mut Site, step: &str, begin: impl FnOnce(&mut Site) -> T) -> 
     begun
 }
 
-/// Asks one instance, whichever role it has.
+/// Runs SQL directly on one instance, regardless of its role.
 fn ask(site: &Site, instance: u16, sql: &str) -> Result<String, String> {
     Client::connect_at(local(site.port(instance) + 2), "postgres")?.attempt(sql)
 }
@@ -107,7 +108,7 @@ fn two_instances_answer_at_the_same_cost_with_ten_times_the_data() {
         traffic
     });
     println!("{small:?}\n{large:?}");
-    // A copy would take 53 more objects for each instance.
+    // A full copy would fetch 53 more objects for each instance.
     assert!(large.requests <= small.requests + 12 && large.bytes <= small.bytes * 3 / 2);
 }
 
@@ -154,7 +155,7 @@ fn a_clone_outlasts_kills_and_its_parents_retention() {
     (1..=3).for_each(|instance| expect_same(&site, instance, &old));
 }
 
-/// As the operator does it when such a clone is deleted.
+/// The Kubernetes operator does this when such a clone is deleted.
 #[test]
 fn a_hold_is_released_by_the_clones_name() {
     let (site, _old) = site_with_parent("archive", 10);
@@ -173,7 +174,7 @@ fn a_hold_is_released_by_the_clones_name() {
 fn a_damaged_head_that_a_clone_holds_is_made_again_once() {
     let (site, old) = site_with_parent("archive", 3000);
     let checkpoint = || site.shell("ls old/archive/*/head/*/index/* | head -1").unwrap_or_default();
-    // Each pass reports an object once.
+    // Each scrub pass reports an object once.
     let passes = || {
         let log = Server::log(&site.home.join("old"));
         let findings = log.lines().filter_map(|line| line.split_once("the scrub has found damage"));
@@ -223,7 +224,7 @@ fn what_root_publishes_belongs_to_the_owner_of_the_archive() {
     assert_eq!(site.shell("find old/archive/*/origins -uid 0").as_deref(), Ok(""));
 }
 
-/// As an instance of release 0.4.0 makes it.
+/// Instances of release 0.4.0 create such a complete local copy of the origin.
 #[test]
 fn a_complete_origin_is_kept() {
     let (mut site, old) = site_with_parent("archive", 100);
@@ -241,11 +242,11 @@ fn a_complete_origin_is_kept() {
 fn a_lost_object_is_named() {
     let (mut site, old) = site_with_parent("archive", 3000);
     site.run(&clone_command(&site, "old")).expect("cloned");
-    // The catalogs take the first 16 parts.
+    // The catalogs occupy the first 16 parts.
     let path = site.shell("ls old/archive/*/images/*-19-0 | tail -1").expect("images");
     let name = &path[path.find("images/").expect("a folder")..];
     let expected = Ok(old.psql(DIGEST));
-    // Its scrub would repair the object.
+    // Kill the parent, because its scrub would repair the object.
     old.kill();
     site.shell(&format!("mv {path} lost")).expect("moved");
     site.start("i1");

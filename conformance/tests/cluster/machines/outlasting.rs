@@ -1,11 +1,13 @@
-//! Members outlast what changes around them: etcd's space, certificates and passwords, their addresses and clocks, and spares.
+//! Tests that members survive changes in their environment: etcd's space, certificates and passwords, their own
+//! addresses and clocks, and spare nodes.
 
 use super::joining::make_certificates;
 use super::loopback::{Site, refused};
 use crate::{local, wait};
 use redoubt_conformance::{ShiftedClock, metrics, unused_port};
 
-/// Starts etcd, a node and a writer. Returns what waits until the writer's metric says whether etcd takes writes.
+/// Starts etcd, a node and a writer. Returns a function that waits until the writer's metric shows whether etcd accepts
+/// writes.
 fn start(site: &mut Site) -> impl Fn(bool) + use<> {
     site.zones = "a";
     site.start("etcd");
@@ -105,7 +107,7 @@ fn members_come_back_at_other_addresses() {
         ("", "127.0.0.1"),
     ] {
         site.stop("i1 n1");
-        // As if they had last run at an address that this machine does not have.
+        // Pretend that the members last ran at an address that this machine does not have.
         site.shell(r#"sed -i 's/"address": "[^"]*"/"address": "192.0.2.77"/' */machine.json"#)
             .expect("edited");
         site.arguments = arguments.into();

@@ -1,4 +1,5 @@
-//! Storage nodes that are lost for good: repair from three segments, spares, added nodes, and salvage from fewer.
+//! Tests storage nodes that are permanently lost: repair from three segments, spares, added nodes, and salvage from
+//! fewer segments.
 
 use super::loopback::{NODES, Site, refused};
 use crate::{Client, Cluster, wait};
@@ -6,12 +7,12 @@ use redoubt_conformance::{Server, members};
 use serde_json::Value;
 use std::path::Path;
 
-/// Rows in several protection groups of 1,024 pages.
+/// Creates rows in several protection groups of 1,024 pages.
 const FILL: &str = "CREATE TABLE t (i int, pad text) WITH (fillfactor = 10);
     INSERT INTO t SELECT i, repeat('x', 500) FROM generate_series(1, 1500) i";
 const SUM: &str = "SELECT sum(i) FROM t";
 const FILLED: &str = "1125750";
-/// The first is for a new directory only.
+/// The arguments for a cluster of processes. The first one is valid only for a new directory.
 const PROCESSES: [&str; 4] =
     ["--segment-pages=1024", "--processes", "-credoubt.shards=1", "-crestart_after_crash=off"];
 
@@ -30,7 +31,8 @@ fn wait_for_six_copies(dir: &Path) {
     });
 }
 
-/// Waits until each group has six complete segments, and their nodes and whether they are full satisfy `is_so`.
+/// Waits until each group has six complete segments whose layout (the node of each, and whether it is full) satisfies
+/// `condition`.
 fn wait_for_layout(site: &Site, is_so: impl Fn(&[(u64, bool)]) -> bool) {
     wait("the layout", || {
         let (status, mut layout) = (members::status(&site.home.join("i1")), Vec::new());
@@ -55,7 +57,7 @@ fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
     assert_eq!(server.psql(SUM), FILLED);
     wait_for_six_copies(&dir);
 
-    // Only the new segments are left.
+    // Remove the other three nodes, so that only the new segments remain.
     let mut client = Client::connect(server.port);
     (4..=6).for_each(|node| members::kill_9(&dir, &format!("node-{node}")));
     site.shell("rm -r data/node-{4,5,6}").expect("removed");
@@ -72,7 +74,7 @@ fn three_emptied_nodes_are_filled_at_a_start_and_under_a_writer() {
 #[test]
 fn an_opening_replaces_three_drained_nodes_which_then_come_back() {
     let mut site = filled_site();
-    // The table is left behind, and dropping it takes a commit.
+    // The temporary table is left over, and dropping it at the next start needs a commit.
     let temporary = Client::connect(site.port(1)).after("CREATE TEMP TABLE left_over ()");
     site.stop("n1 n2 n3 i1");
     drop(temporary);
@@ -112,7 +114,7 @@ fn spares_replace_three_nodes_and_an_added_node_takes_its_share() {
     wait("the nodes that stay away are spares", || site.run("ctl node remove 2 -D i1").is_ok());
 
     site.start("n1");
-    // It is a spare again if the writer is slow to reach it.
+    // The node becomes a spare again if the writer is slow to reach it, so it is added repeatedly.
     wait_for_layout(&site, |layout| {
         site.run("ctl node add 1 -D i1").expect("added");
         layout.contains(&(1, true)) && layout.contains(&(1, false))
@@ -130,7 +132,7 @@ fn a_writer_starts_without_spares_and_a_zone_and_reads_with_three_nodes() {
     site.start("i1");
     site.sql("INSERT INTO t VALUES (1)");
 
-    // With two nodes nothing opens, and a stop does not wait for it.
+    // With only two nodes the volume cannot be recovered, and a stop does not wait for the recovery.
     site.stop("i1 n1 n2");
     let appointments = |site: &Site| site.log("i1").matches("is appointed writer").count();
     let before = appointments(&site);
@@ -182,7 +184,7 @@ fn reads_go_on_while_maintenance_waits_for_a_write_quorum() {
     }
 }
 
-/// Leaves nodes 1 and 2, of which the first has missed the last commit.
+/// Removes all nodes except 1 and 2. Node 1 has missed the last commit.
 fn lose_two_zones(site: &Site, words: &[&str]) {
     let dir = site.home.join("data");
     let server = Server::start_with(&dir, site.port(1), words);

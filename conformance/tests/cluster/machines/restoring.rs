@@ -1,4 +1,4 @@
-//! Restores, standbys, snapshots, clones and backtracks of a cluster on several machines.
+//! Tests restores, standbys, snapshots, clones and backtracks of a multi-machine cluster.
 
 use super::loopback::{NODES, Site, refused};
 use crate::wait;
@@ -7,7 +7,8 @@ use std::fs;
 
 const ROWS: &str = "SELECT count(*) FROM t";
 
-/// A server on one machine whose files have it archive, with a table of several protection groups.
+/// Starts a single-machine server whose configuration files enable archiving, with a table that spans several
+/// protection groups.
 fn one_machine(site: &Site) -> Server {
     let server = Server::start(&site.home.join("old"));
     server.psql("ALTER SYSTEM SET archive_mode = on");
@@ -19,7 +20,7 @@ fn one_machine(site: &Site) -> Server {
     server
 }
 
-/// The directory of the instance that is the reader, once there is one.
+/// Waits for a reader, and returns the directory of its instance.
 fn reader(site: &Site) -> &'static str {
     let sql = "SELECT aurora_db_instance_identifier() FROM pg_stat_replication WHERE state = 'streaming'";
     let mut writer = String::new();
@@ -37,7 +38,7 @@ fn a_restore_fills_a_new_cluster_which_is_backed_up_from_any_machine() {
     old.psql("DELETE FROM t WHERE n > 4000");
     assert_eq!(old.stop(), Some(0));
     site.start(NODES);
-    // It is killed once the volume has grown, unless it ends first.
+    // The restore is killed once the volume has grown, unless it finishes first.
     let mut killed = std::process::Command::new(redoubt_binary());
     killed.args(["restore", "--from", "old", "-D", "lost"]).envs(&site.environment).current_dir(&site.home);
     let mut killed = killed.spawn().expect("the binary starts");
@@ -112,7 +113,7 @@ fn a_clone_runs_on_several_machines_and_is_detached_from_any() {
     let mut site = Site::initialised();
     let old = one_machine(&site);
     old.psql("DELETE FROM t WHERE n > 4000");
-    // In the middle of an archived object.
+    // This LSN is in the middle of an archived object.
     let lsn = old.psql("SELECT pg_current_wal_lsn()");
     old.psql("DELETE FROM t");
     assert_eq!(old.stop(), Some(0));

@@ -1,5 +1,5 @@
-//! Concurrent builds and reindexes under pgbench, `REDOUBT_INDEX_BUILDS` of them. Each is verified at once, because the
-//! next update of a row replaces a wrong entry.
+//! Runs `REDOUBT_INDEX_BUILDS` concurrent index builds and reindexes under pgbench. Each is verified immediately,
+//! because the next update of a row would replace a wrong entry.
 
 use super::{BY_INDEX, BY_TABLE, number_from};
 use crate::{Client, wait};
@@ -11,7 +11,8 @@ const TABLE: &str = "
     CREATE INDEX ON item (shelf);
     INSERT INTO item SELECT i, i * 1000000, 0 FROM generate_series(1, 200) i";
 
-/// One client each. Their pauses make statements and snapshots last through the phases of a build, as on a large table.
+/// The pgbench scripts, each run by one client. Their sleeps make statements and snapshots span the phases of a build,
+/// as on a large table.
 const SCRIPTS: &[&str] = &[
     "UPDATE item SET code = code + 1 WHERE CASE WHEN id % 50 = 1 THEN pg_sleep(0.004) IS NOT NULL ELSE true END;",
     "UPDATE item SET code = code + 1 WHERE id = :id;\n\\sleep 2 ms",
@@ -28,7 +29,7 @@ const BUILDS: &[&str] = &[
     "CREATE INDEX CONCURRENTLY built ON item (code DESC) INCLUDE (id)",
 ];
 
-/// A running pgbench. It ends by itself only if its client fails.
+/// A running pgbench process. It exits on its own only if its client fails.
 struct Pgbench(Child);
 
 impl Drop for Pgbench {
@@ -65,7 +66,7 @@ fn every_build_under_pgbench_agrees_with_its_table() {
     server.assert_integrity();
 }
 
-/// The index has as many entries for this snapshot as the table has rows, and finds each row by its key.
+/// Checks that the index has as many visible entries as the table has rows, and finds each row by its key.
 fn verify(client: &mut Client, column: &str, build: &str) {
     let keys = client.run(&format!("{BY_TABLE}; SELECT array_agg({column}) FROM item; {BY_INDEX}"));
     for condition in ["> 0".to_owned(), format!("= ANY ('{keys}')")] {

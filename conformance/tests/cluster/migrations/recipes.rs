@@ -1,4 +1,4 @@
-//! Migrations as teams run them. Each can start again from its first step after an accident at any step.
+//! Typical multi-step schema migrations. Each can be restarted from its first step after a fault at any step.
 
 pub const RECIPES: &[&[&str]] = &[
     &["DROP INDEX CONCURRENTLY IF EXISTS account_balance", "CREATE INDEX CONCURRENTLY account_balance ON account (balance)"],
@@ -6,7 +6,8 @@ pub const RECIPES: &[&[&str]] = &[
     &["VACUUM FULL line", "CLUSTER invoice USING invoice_pkey", "VACUUM FULL account"],
     &["ALTER TABLE line ALTER amount TYPE int8", "ALTER TABLE line ALTER amount TYPE int"],
     &["REFRESH MATERIALIZED VIEW statement", "REFRESH MATERIALIZED VIEW CONCURRENTLY statement"],
-    // A column gets another type without a rewrite: a trigger and batches fill a new one, which takes its name.
+    // Changes a column's type without a rewrite: a trigger and batched updates fill a new column, which then takes the
+    // old one's name.
     &[
         "ALTER TABLE account ADD IF NOT EXISTS wider int8, DROP CONSTRAINT IF EXISTS filled",
         "CREATE OR REPLACE TRIGGER copy_balance BEFORE UPDATE ON account FOR EACH ROW EXECUTE FUNCTION copy_balance()",
@@ -20,7 +21,7 @@ pub const RECIPES: &[&[&str]] = &[
         "ALTER TABLE account ALTER wider SET NOT NULL, DROP balance; ALTER TABLE account RENAME wider TO balance;
          DROP TRIGGER copy_balance ON account",
     ],
-    // A primary key is replaced.
+    // Replaces a primary key.
     &[
         "DROP INDEX CONCURRENTLY IF EXISTS account_key",
         "CREATE UNIQUE INDEX CONCURRENTLY account_key ON account (id)",
@@ -31,7 +32,7 @@ pub const RECIPES: &[&[&str]] = &[
          ADD CONSTRAINT invoice_customer_fkey FOREIGN KEY (customer) REFERENCES customer ON DELETE CASCADE NOT VALID",
         "ALTER TABLE invoice VALIDATE CONSTRAINT invoice_customer_fkey",
     ],
-    // A partition comes, gets rows that cascades have to reach, and goes.
+    // Attaches a partition, fills it with rows that cascades have to reach, and removes it again.
     &[
         "LOCK customer, invoice; DROP TABLE IF EXISTS line_3; CREATE TABLE line_3 (LIKE line)",
         "ALTER TABLE line ATTACH PARTITION line_3 FOR VALUES IN (3)",

@@ -1,4 +1,4 @@
-//! pgjdbc and pgx, whose TLS is not OpenSSL's. `conformance/clients/run` installs them.
+//! Tests switchovers with pgjdbc and pgx, which do not use OpenSSL for TLS. `conformance/clients/run` installs them.
 
 use super::Certificates;
 use crate::{Cluster, wait};
@@ -6,9 +6,9 @@ use redoubt_conformance::{project_path, say_skipped};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Each has four connections.
+/// The load programs. Each opens four connections.
 const PROGRAMS: [&str; 2] = ["go/load_pgx.go", "java/load_pgjdbc.java"];
-/// A step counts only with TLS, and in the session that took the first.
+/// The schema for the load. A client's step is counted only over TLS, and only in the session that made its first step.
 const SCHEMA: &str = "CREATE TABLE counts (client text PRIMARY KEY, pid int, n int, is_fresh bool);
     CREATE FUNCTION step(text) RETURNS int LANGUAGE sql AS $$
         INSERT INTO counts SELECT $1, pid, 1, true FROM pg_stat_ssl WHERE pid = pg_backend_pid() AND ssl
@@ -30,7 +30,7 @@ fn jdbc_and_pgx_outlast_twenty_switchovers_and_an_upgrade() {
         run.env("PGSSLROOTCERT", certificates.0.join("localhost.crt"));
         run.stdin(Stdio::piped()).spawn().expect("it starts")
     });
-    // An installation may take minutes. The programs have their own limit of time.
+    // There is no timeout here, because an installation may take minutes. The programs have their own time limit.
     let mut wait_for_commits = || {
         watcher.run("UPDATE counts SET is_fresh = false");
         while watcher.run("SELECT count(*) FROM counts WHERE is_fresh") != "8" {

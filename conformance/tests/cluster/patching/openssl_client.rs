@@ -1,4 +1,5 @@
-//! A session through `openssl s_client`, which can update its keys, and through a relay that can hold back half a record.
+//! A session through `openssl s_client`, which can update its TLS keys, and through a relay that can delay half of a
+//! TLS record.
 
 use redoubt_conformance::openssl;
 use redoubt_conformance::raw_client::{message, startup};
@@ -9,7 +10,7 @@ use std::sync::{Arc, Barrier, mpsc};
 
 pub struct OpensslClient {
     child: Child,
-    /// Has the relay meet the barrier twice, in the middle of the next bytes.
+    /// Makes the relay wait at the barrier twice, halfway through the next bytes that it forwards.
     hold: mpsc::Sender<()>,
     barrier: Arc<Barrier>,
 }
@@ -36,7 +37,7 @@ impl OpensslClient {
         client
     }
 
-    /// Updates the keys of both directions, and uses them.
+    /// Updates the TLS keys of both directions, and runs a query with them.
     pub fn update_keys(&mut self) {
         self.send(b"K\n");
         read_past(self.child.stderr.as_mut().expect("piped"), "KEYUPDATE");
@@ -45,7 +46,7 @@ impl OpensslClient {
         self.expect("ANSWERED");
     }
 
-    /// Returns when the server has been sent half of its record.
+    /// Starts a query, and returns once half of its TLS record has been sent to the server.
     pub fn begin_query(&mut self) {
         self.hold.send(()).expect("the relay runs");
         self.send_query();
@@ -57,7 +58,7 @@ impl OpensslClient {
         self.expect("ANSWERED");
     }
 
-    /// Behind a Flush, since input that begins with Q would be a command.
+    /// Sends a query after a Flush message, because `s_client` treats input that begins with Q as a command.
     fn send_query(&mut self) {
         self.send(&[message(b'H', b""), message(b'Q', b"SELECT upper('answered')\0")].concat());
     }
@@ -88,7 +89,7 @@ fn read_past(output: &mut impl Read, text: &str) {
 fn relay(mut client: TcpStream, port: u16, holds: &mpsc::Receiver<()>, barrier: &Barrier) -> io::Result<()> {
     let (mut server, mut bytes) = (TcpStream::connect(crate::local(port))?, [0; 4096]);
     server.set_nodelay(true)?;
-    // An answer that never comes ends the client, and so fails the test.
+    // If a response never arrives, the timeout ends the client, which fails the test.
     server.set_read_timeout(Some(std::time::Duration::from_secs(120)))?;
     let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
     std::thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Both)));

@@ -1,4 +1,4 @@
-//! Where the campaign's archive is: on S3 at the clients' machine, or in a directory that all machines share.
+//! The campaign's archive: either S3 on the clients' machine, or a directory that all machines share.
 
 use super::Accident;
 use crate::Disk;
@@ -12,7 +12,7 @@ use std::process::Command;
 pub struct Archive {
     pub location: String,
     store: Store,
-    /// The object that is to be damaged, and its content.
+    /// The path and content of the object that will be damaged.
     victim: Option<(String, Vec<u8>)>,
 }
 
@@ -26,7 +26,7 @@ pub fn give_keys(command: &mut Command) {
 }
 
 impl Archive {
-    /// On `disk` if `FAULT_STORE` is `directory`, or there is no S3 server.
+    /// Creates the archive. It is on `disk` if `FAULT_STORE` is `directory` or no S3 server is available.
     pub fn start(disk: Disk) -> Self {
         let wants_s3 = !std::env::var("FAULT_STORE").is_ok_and(|kind| kind == "directory");
         if let Some(server) = wants_s3.then(s3::Store::start).flatten() {
@@ -40,7 +40,7 @@ impl Archive {
         Self { location, store: Store::Directory { disk, filling: None }, victim: None }
     }
 
-    /// A directory cannot hang, throttle or lose an answer, and is away instead.
+    /// Injects a store fault. A directory cannot hang, throttle or lose a response, so it becomes unavailable instead.
     pub fn strike(&mut self, accident: Accident) {
         match &mut self.store {
             Store::S3 { set_link, .. } => set_link(match accident {
@@ -57,18 +57,19 @@ impl Archive {
         }
     }
 
-    /// By its path within the location.
+    /// Selects the object to damage, by its path within the archive.
     pub fn choose_victim(&mut self, path: String) {
         let sound = self.read(&path).expect(&path);
         self.victim = Some((path, sound));
     }
 
-    /// It loses all its bytes, for which a full disk has room too.
+    /// Damages the selected object by truncating it, which also works on a full disk.
     pub fn damage(&self) {
         self.replace(&self.victim.as_ref().expect("one is chosen").0, b"");
     }
 
-    /// The cluster cannot replace every object. What stays must not hide other damage from the last `verify`.
+    /// Restores the damaged object if the cluster could not replace it, so that it does not hide other damage from the
+    /// final `verify`.
     pub fn undo_damage(&mut self) {
         if let Some((path, sound)) = self.victim.take()
             && self.read(&path).is_some_and(|content| content.is_empty())
@@ -84,7 +85,7 @@ impl Archive {
         }
     }
 
-    /// A snapshot's link to it stays as it is.
+    /// Replaces an object's content without affecting a snapshot's hard link to it.
     fn replace(&self, path: &str, content: &[u8]) {
         match &self.store {
             Store::S3 { server, .. } => assert!(server.overwrite(&format!("pairs/{path}"), content)),

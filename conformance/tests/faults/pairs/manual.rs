@@ -1,15 +1,16 @@
-//! The operator's commands, as the manual gives them.
+//! Extracts the operator's commands from the manual.
 
 const PAGES: [&str; 2] = ["cluster.md", "backup.md"];
 
-/// The manual's line for a command, with our values in the place of its examples. The line must begin with `name` and have
-/// exactly the options of `values`, apart from those in brackets. The option `N` stands for a number.
+/// Returns the manual's command line for a command, with `values` substituted for its example values. The line must
+/// begin with `name` and have exactly the options in `values`, apart from optional ones in brackets. The option `N`
+/// stands for a number.
 pub fn command(name: &str, values: &[(&str, &str)]) -> String {
     let found = lines(&text()).find_map(|line| fill(line, name, values));
     found.unwrap_or_else(|| panic!("the manual has no line for redoubt {name} with {values:?}"))
 }
 
-/// The commands under a heading that are to be run for each of something, in their order: the name and that something.
+/// Returns the steps under a heading, in order: each command's name, and the kind of object for which it must be run.
 pub fn steps(heading: &str) -> Vec<(String, String)> {
     let text = text();
     let (_, section) = text.split_once(&format!("# {heading}\n")).expect(heading);
@@ -29,7 +30,7 @@ fn text() -> String {
     PAGES.map(|page| std::fs::read_to_string(docs.join(page)).expect(page)).concat()
 }
 
-/// What follows `redoubt` in blocks and between backquotes, without the remark beside it.
+/// Returns the text after each `redoubt` in code blocks and inline code, without any trailing remark.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.split(['`', '\n']).filter_map(|part| part.strip_prefix("redoubt ")?.split("  ").next())
 }

@@ -1,4 +1,4 @@
-//! A client at each machine, which inserts numbered rows and notes how far they were acknowledged.
+//! Runs a client on each machine that inserts numbered rows and records the last acknowledged number.
 
 use super::wait_for;
 use crate::network::{MACHINES, address};
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 pub const TABLE: &str = "CREATE TABLE noted (client int, n bigint, digest text, PRIMARY KEY (client, n))";
-/// The load leaves the processors to the repairs.
+/// The pause between inserts, which leaves CPU time for the repairs.
 const PACE: Duration = Duration::from_millis(100);
 
 /// Each client's last acknowledged number.
@@ -25,7 +25,8 @@ impl Rows {
         self.acknowledged.each_ref().map(|n| n.load(SeqCst))
     }
 
-    /// A row without an answer is sent again. One with an answer never is, so its loss stays visible.
+    /// Inserts rows through one machine. An unacknowledged row is sent again. An acknowledged one never is, so its loss
+    /// stays visible.
     pub fn insert_through(&self, machine: usize) {
         let (last, mut session) = (&self.acknowledged[machine - 1], None);
         while !self.is_over.load(SeqCst) {
@@ -50,7 +51,7 @@ impl Rows {
     }
 }
 
-/// Looks for every row, in the heap and through the index.
+/// Checks that every acknowledged row exists, both in the heap and through the index.
 pub fn check(server: SocketAddr, acknowledged: Acknowledged, place: &str) {
     for (client, last) in MACHINES.into_iter().zip(acknowledged) {
         for unused in ["seqscan", "indexscan"] {
@@ -64,7 +65,7 @@ pub fn check(server: SocketAddr, acknowledged: Acknowledged, place: &str) {
     }
 }
 
-/// The first value of the answer, in a session of its own.
+/// Runs SQL in a new session, and returns the first value of the result.
 pub fn ask(server: SocketAddr, sql: &str) -> Result<String, String> {
     query(&mut connect(server)?, sql)
 }

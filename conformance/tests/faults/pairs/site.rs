@@ -1,4 +1,4 @@
-//! Three machines, each with a file system, two storage nodes, an instance and a member of etcd.
+//! Simulates three machines, each with a file system, two storage nodes, an instance and a member of etcd.
 
 mod etcd;
 
@@ -12,23 +12,24 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-/// Has the ext4 file system of a folder drop all that is not flushed: `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`.
+/// A Perl script that makes a directory's ext4 file system discard all unflushed data: `EXT4_IOC_SHUTDOWN` with
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`.
 const SHUT_DOWN: &str = r#"open(F, "<", $ARGV[0]) && ioctl(F, 0x8004587d, $how = pack("L", 2)) or die $!"#;
-/// With small caches, checks read from the nodes.
+/// The instances' settings. The caches are small, so that checks read from the nodes.
 const SETTINGS: &str = "-cunix_socket_directories= -cshared_buffers=2MB -credoubt.file_cache_size=0";
 
 pub struct Site {
     pub home: PathBuf,
     /// The machine of each storage node.
     pub nodes: BTreeMap<u64, usize>,
-    /// Those of the instances.
+    /// The clock of each instance.
     pub clocks: [ShiftedClock; 3],
     last_node: u64,
-    /// The machine whose member of etcd has to be replaced.
+    /// The machine whose etcd member has to be replaced.
     lost_etcd: Option<usize>,
     archive: String,
     token: String,
-    /// By their directories.
+    /// The running processes, keyed by their directories.
     running: BTreeMap<String, Child>,
 }
 
@@ -37,7 +38,7 @@ pub fn instance(machine: usize) -> String {
 }
 
 impl Site {
-    /// A running cluster that archives to `archive`.
+    /// Starts a cluster that archives to `archive`.
     pub fn start(home: &Path, archive: &str) -> Self {
         let (nodes, running, token) = Default::default();
         let mut site = Self {
@@ -63,7 +64,7 @@ impl Site {
         site
     }
 
-    /// An etcd and six nodes, without a volume.
+    /// Starts etcd and six nodes, without a volume.
     pub fn make_cluster(&mut self) {
         self.reset_etcd(false);
         let init = manual::command("cluster init", &[("--metadata", &etcd::url())]);
@@ -73,7 +74,7 @@ impl Site {
         self.join_missing_nodes();
     }
 
-    /// Gives each machine two nodes. Returns the new ones.
+    /// Adds nodes until each machine has two. Returns the IDs of the new ones.
     pub fn join_missing_nodes(&mut self) -> Vec<u64> {
         let first = self.last_node + 1;
         for machine in MACHINES {
@@ -89,18 +90,18 @@ impl Site {
         (first..=self.last_node).collect()
     }
 
-    /// Starts the members that an accident has stopped. One that has ended by itself fails the test.
+    /// Starts the members that a fault has stopped. A member that exited on its own fails the test.
     pub fn start_all(&mut self) {
         MACHINES.into_iter().for_each(|machine| self.start_instance(machine));
         self.nodes.clone().into_keys().for_each(|id| self.start_node(id));
     }
 
-    /// Puts another file in the binary's place. Two take turns.
+    /// Replaces the binary with another file, alternating between two.
     pub fn install_binary(&self) {
         self.shell("[ -e next ] || cp redoubt next; ln redoubt last; mv next redoubt; mv last next");
     }
 
-    /// Every process of the machines runs the file that is installed.
+    /// Checks that every process on the machines runs the installed binary.
     pub fn check_upgraded(&self) {
         let old = self.home.join("next").metadata().expect("the file before").ino();
         for machine in MACHINES {
@@ -111,7 +112,7 @@ impl Site {
         }
     }
 
-    /// A machine, and the directory of its instance or of one of its nodes.
+    /// Returns a random machine, and the directory of its instance or of one of its nodes.
     pub fn draw_member(&self, dice: &mut Dice) -> (usize, String) {
         let (id, at) = self.nodes.iter().nth(dice.roll(self.nodes.len())).expect("a node");
         (*at, if dice.in_hundred(50) { self.node(*id) } else { instance(*at) })
@@ -125,7 +126,7 @@ impl Site {
         let _ended = self.running.remove(name).map(|mut child| child.kill().and_then(|()| child.wait()));
     }
 
-    /// Its processes end at once, and its disk keeps only what was flushed.
+    /// Simulates a power cut: the machines' processes die immediately, and their disks keep only flushed data.
     pub fn cut_power(&mut self, machines: &[usize]) {
         wait_for("the machines are off", || {
             let pids = machines.iter().map(|machine| ip(&format!("netns pids {}", namespace(*machine))));
@@ -144,7 +145,7 @@ impl Site {
         }
     }
 
-    /// An empty machine takes the address of one that is gone. Returns the nodes that were on it.
+    /// Replaces a machine with an empty one at the same address. Returns the nodes that were on it.
     pub fn replace_machine(&mut self, machine: usize) -> Vec<u64> {
         self.cut_power(&[machine]);
         self.unmount(&format!("m{machine}"));
@@ -153,13 +154,13 @@ impl Site {
         self.nodes.extract_if(.., |_, at| *at == machine).map(|(id, _)| id).collect()
     }
 
-    /// `redoubt WORDS` on a machine. It is ended if it takes longer than anything may.
+    /// Returns a command that runs `redoubt WORDS` on a machine, and is killed after the global timeout.
     pub fn redoubt(&self, machine: usize, words: &str) -> Command {
         let words = format!("{} {} {words}", crate::PATIENCE.as_secs(), redoubt_binary().display());
         self.command(machine, Path::new("timeout"), &words)
     }
 
-    /// Repeats a command until it succeeds, as an operator would while members start.
+    /// Retries a command until it succeeds, as an operator would while members start.
     pub fn insist(&self, machine: usize, words: &str) -> String {
         wait_for(words, || output(&mut self.redoubt(machine, words)))
     }
@@ -173,7 +174,7 @@ impl Site {
         Ok(serde_json::from_str(&output(&mut self.redoubt(machine, &words))?).expect("JSON"))
     }
 
-    /// Until every group has one segment on each node, with all that was written before, and there are two readers.
+    /// Waits until every group has one segment on each node with all data written so far, and there are two readers.
     pub fn wait_until_whole(&self, asked: usize) {
         let mut tails = BTreeMap::new();
         wait_for("six copies", || {
@@ -201,7 +202,7 @@ impl Site {
         });
     }
 
-    /// Starts a restored directory on the clients' machine, looks for the rows, and deletes it.
+    /// Starts a restored directory on the clients' machine, checks its rows, and deletes it.
     pub fn check_restored(&mut self, name: &str, acknowledged: rows::Acknowledged) {
         let start = manual::command("start", &[("-D", name)]);
         let words = format!("{start} --listen {} -carchive_mode=off {SETTINGS}", host(CLIENTS));

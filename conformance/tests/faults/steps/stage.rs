@@ -1,4 +1,4 @@
-//! Directories and servers for one case. Only the directory that is worked on is on the small disk.
+//! The directories and servers for one case. Only the directory that the operation changes is on the small disk.
 
 use crate::{Disk, wait_until};
 use redoubt_conformance::members::is_running;
@@ -12,15 +12,15 @@ use std::time::Duration;
 const SETTINGS: &str = "-cshared_buffers=16MB -credoubt.file_cache_size=0 -credoubt.shards=1 -cautovacuum=off \
     -cwal_consistency_checking= -credoubt.archive_interval_ms=100";
 const STEPS_VARIABLE: &str = "REDOUBT_TEST_STEPS";
-/// More pages than a backtrack writes at once, which cannot be packed.
+/// Creates an incompressible table with more pages than a backtrack writes at once.
 const TABLE: &str = "CREATE TABLE t AS SELECT n, string_agg(sha512((n * 99 + m)::text::bytea), '') bytes
     FROM generate_series(1, 5000) n, generate_series(1, 28) m GROUP BY n; CREATE UNIQUE INDEX ON t (n)";
 
-/// What all cases share.
+/// The state that all cases share.
 pub struct Setup {
     pub disk: Disk,
     layout: &'static str,
-    /// An archived cluster that was stopped cleanly.
+    /// The directory of an archived cluster that was stopped cleanly.
     source: PathBuf,
 }
 
@@ -49,7 +49,7 @@ impl Setup {
         let (home, on_disk) = (scratch_dir("case"), self.disk.0.join("data"));
         let (target, steps) = (home.join("data"), home.join("steps"));
         let _of_the_last_case = fs::remove_dir_all(&on_disk);
-        // By a link, so that the logs beside it have room.
+        // The target is a symbolic link to the small disk, so that the logs next to it have enough space.
         fs::create_dir(&on_disk).and_then(|()| std::os::unix::fs::symlink(&on_disk, &target)).expect("made");
         fs::create_dir(&steps).expect("made");
         let mut stage = Stage {
@@ -67,7 +67,7 @@ impl Setup {
         stage
     }
 
-    /// Leaves so much beyond the reserve, which is a sixteenth.
+    /// Fills the disk, leaving `spare_mb` beyond the reserve, which is 1/16 of the disk.
     pub fn fill_but(&self, spare_mb: i64) -> File {
         let space = rustix::fs::statvfs(&self.disk.0).expect("a file system");
         self.disk.fill((space.f_blocks * space.f_frsize / 16).saturating_add_signed(spare_mb << 20))
@@ -78,12 +78,12 @@ pub struct Stage {
     home: PathBuf,
     source: PathBuf,
     pub target: PathBuf,
-    /// Where the steps are reported.
+    /// The directory in which the steps are reported.
     steps: PathBuf,
     layout: &'static str,
-    /// For a command that is a server.
+    /// The port for a command that starts a server.
     port: u16,
-    /// That of the target, and one that follows it.
+    /// The target's server, and (below) a standby that follows it.
     server: Option<Server>,
     standby: Option<Server>,
     pub lsn_before: String,
@@ -96,7 +96,7 @@ fn start(dir: &Path, arguments: &str, steps: Option<&Path>) -> Server {
     Server::start_by(command, dir, port)
 }
 
-/// A look every few milliseconds leaves the processor to the servers.
+/// Like `wait_until`, but sleeps between checks to leave CPU time for the servers.
 fn wait_calmly(what: &str, mut is_so: impl FnMut() -> bool) {
     wait_until(what, || {
         let has_come = is_so();
@@ -123,7 +123,7 @@ impl Stage {
         self.server = Some(start(&self.target, self.layout, Some(&self.steps)));
     }
 
-    /// The target's server, once it answers. Nothing if it has ended.
+    /// Waits until the target's server accepts queries and returns it, or returns `None` if it has exited.
     pub fn server_if_alive(&mut self) -> Option<&Server> {
         let (server, mut answers) = (self.server.as_ref()?, false);
         wait_calmly("the server answers or ends", || {
@@ -136,13 +136,13 @@ impl Stage {
         self.server.as_ref()
     }
 
-    /// The same, started if need be.
+    /// Returns the target's server, starting it if necessary.
     pub fn server(&mut self) -> &Server {
         self.server_if_alive();
         self.server.get_or_insert_with(|| start(&self.target, self.layout, None))
     }
 
-    /// It ends its sessions when it follows a backtrack or an upgrade, and then answers again.
+    /// Runs SQL on the standby, with retries: the standby ends its sessions when it replays a backtrack or an upgrade.
     pub fn ask_standby(&self, sql: &str) -> String {
         let (standby, mut answer) = (self.standby.as_ref().expect("a standby"), None);
         wait_calmly("the standby answers", || {
@@ -153,10 +153,10 @@ impl Stage {
         answer.expect("an answer")
     }
 
-    /// What the server says, and its standby once that has caught up.
+    /// Runs SQL on the server, and on its standby once that has caught up.
     pub fn ask_both(&mut self, sql: &str) -> [String; 2] {
         let mut lsn = Err(String::new());
-        // Its archiver may still be failing for want of room.
+        // The server's archiver may still be failing for lack of space.
         wait_calmly("the log is archived", || {
             lsn = self.server().try_psql("SELECT pg_switch_wal()");
             lsn.is_ok()
@@ -166,7 +166,8 @@ impl Stage {
         [self.server().psql(sql), self.ask_standby(sql)]
     }
 
-    /// `redoubt` with these words. `SOURCE` and `TARGET` are directories, `LAYOUT` and `SERVING` stand for options.
+    /// Returns a `redoubt` command with these words. `SOURCE` and `TARGET` stand for directories, and `LAYOUT` and
+    /// `SERVING` for options.
     fn command(&self, words: &str) -> Command {
         let serving = format!("-p {} -cunix_socket_directories= {SETTINGS}", self.port);
         let words = words.replace("LAYOUT", self.layout).replace("SERVING", &serving);
@@ -179,7 +180,7 @@ impl Stage {
         command
     }
 
-    /// All that a command prints, as an error if it fails.
+    /// Runs a command and returns all its output, as an `Err` if it fails.
     pub fn run(&self, words: &str) -> Result<String, String> {
         let output = self.command(words).output().expect("the binary starts");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -203,7 +204,7 @@ impl Stage {
         said
     }
 
-    /// A command that is a server has done its work when it is ready.
+    /// Whether the command has finished. A command that starts a server has finished once that is ready.
     fn has_ended(&self, running: &mut Child) -> bool {
         let has_exited = running.try_wait().expect("a child").is_some();
         self.said().contains("ready to accept connections") || has_exited
@@ -214,7 +215,7 @@ impl Stage {
         println!("    {}", self.said().lines().last().unwrap_or_default());
     }
 
-    /// Returns the steps that it has passed.
+    /// Runs a command without faults, and returns the steps that it passed.
     pub fn run_undisturbed(&self, words: &str) -> Vec<String> {
         let _of_a_refusal = fs::remove_file(self.steps.join("passed"));
         let mut running = self.spawn(words);
@@ -232,7 +233,7 @@ impl Stage {
         passed
     }
 
-    /// Returns when the work waits at that step.
+    /// Starts a command, and returns once it has paused at `step`.
     pub fn run_up_to(&self, words: &str, step: &str) -> Child {
         fs::write(self.steps.join(step), "").expect("written");
         let mut running = self.spawn(words);
@@ -243,7 +244,7 @@ impl Stage {
         running
     }
 
-    /// Lets the work go on until it has ended, or says that it waits.
+    /// Resumes the operation until it ends or reports that it is waiting.
     pub fn go_on_until_stuck(&self, running: &mut Child) {
         fs::remove_file(self.steps.join("waiting")).expect("removed");
         wait_calmly("it ends or waits", || {
@@ -258,7 +259,7 @@ impl Stage {
             fs::read_to_string(format!("/proc/{pid}/cmdline"))
                 .is_ok_and(|line| line.split('\0').any(|word| word == target))
         };
-        // The test has a process namespace of its own.
+        // The test has its own PID namespace, so only its processes are listed.
         let all = || {
             fs::read_dir("/proc")
                 .expect("processes")

@@ -1,4 +1,4 @@
-//! What the console remembers, and who may see it.
+//! Tests the history that the console stores, and who may see it.
 
 use super::*;
 use redoubt_conformance::{OpenSession, members, unused_ports};
@@ -7,7 +7,7 @@ use std::path::Path;
 const WEEK_S: u32 = 7 * 86_400;
 
 impl Console {
-    /// That of one instance of the cluster.
+    /// Starts a cluster in `dir`, and returns the console of one of its instances.
     fn start_in(dir: &Path, arguments: &[&str], instance: u16) -> Console {
         let port = unused_ports(20);
         let address = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
@@ -29,7 +29,7 @@ impl Console {
         self.ask_as(role, json!({ "ask": "load", "window_s": WEEK_S, "by": by }))
     }
 
-    /// Waits until a statement has exactly so many calls.
+    /// Waits until a statement has exactly `calls` calls, and returns its row.
     #[track_caller]
     pub(super) fn statement(&self, query: &str, calls: u64) -> Value {
         let mut found = None;
@@ -86,7 +86,7 @@ fn calls_of_open_and_ended_sessions_add_up() {
         |name| String::from_iter((8..11).map(|n| format!("WITH {name} AS (SELECT {n}, '{n}') SELECT;")));
     let mut open = OpenSession::start(&console.server);
     open.run(&(calls("w1") + &calls("w2")));
-    // So many shapes make the session forget the first.
+    // This many distinct statements make the session evict the first one.
     let others = String::from_iter((1..=300).map(|blanks| format!("SELECT{}1 x;", " ".repeat(blanks))));
     console.server.psql(&(calls("w1") + &others));
     console.statement("WITH w1 AS (SELECT $1, $2) SELECT", 6);

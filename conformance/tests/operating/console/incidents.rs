@@ -1,4 +1,5 @@
-//! What explains an incident: events, errors and latencies, Top SQL, and the address that follows the writer.
+//! Tests the console features that help to diagnose an incident: events, errors and latencies, Top SQL, and the address
+//! that follows the writer.
 
 use super::*;
 use redoubt_conformance::{OpenSession, members, unused_ports};
@@ -7,7 +8,7 @@ use std::path::Path;
 const UNCLEAN: &str = "the previous writer ended without a clean stop";
 
 impl Console {
-    /// The one that follows the writer.
+    /// Starts a cluster, and returns the console at the address that follows the writer.
     fn start_at_writer(dir: &Path, arguments: &[&str]) -> Console {
         let port = unused_ports(21);
         let own = format!("-credoubt.console_address=127.0.0.1:{}", port + 18);
@@ -19,7 +20,7 @@ impl Console {
         }
     }
 
-    /// Each as `kind, instance: message`, newest first.
+    /// Returns the events, newest first, each as `kind, instance: message`.
     fn events(&self) -> Vec<String> {
         let answer = self.ask_as("postgres", json!({ "ask": "events" }));
         let line = |event: &Value| {
@@ -57,7 +58,7 @@ fn events_outlive_a_stop_and_a_crash() {
     events.retain(|event| event.starts_with("restart"));
     let started = "restart, writer: started as the writer";
     assert_eq!(events, [started, "restart, writer: stopped", started]);
-    // The keeper has had its rounds once a statement shows, and the commit makes their records durable.
+    // Once a statement appears, the history thread has run, and the following commit makes its records durable.
     console.server.psql("SELECT 1 AS shown");
     console.statement("SELECT $1 AS shown", 1);
     console.server.psql("DROP ROLE ann");
@@ -75,7 +76,7 @@ fn a_clone_of_a_running_server_lists_no_crash() {
     assert_has(&ctl(&original.server, &format!("clone {}", dir.display())), "cloned at");
 
     let clone = Console::start_at_writer(&dir, &[]);
-    // The keeper has had its first round once a statement shows.
+    // Once a statement appears, the history thread has run at least once.
     clone.server.psql("SELECT 1 AS shown");
     clone.statement("SELECT $1 AS shown", 1);
     let events = clone.events().join("\n");

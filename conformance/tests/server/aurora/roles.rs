@@ -1,4 +1,4 @@
-//! `rds_superuser`, `rds_replication`, `rds_password` and `rds_iam`.
+//! Tests the roles `rds_superuser`, `rds_replication`, `rds_password` and `rds_iam`.
 
 use super::{VERSIONS, check, start};
 use redoubt_conformance::{Server, redoubt_binary, unused_port};
@@ -27,7 +27,7 @@ const ADMINISTRATION: &[(&str, &str)] = &[
       CREATE EVENT TRIGGER note ON ddl_command_start EXECUTE FUNCTION note(); CREATE EXTENSION sslinfo", ""),
 ];
 
-/// For the administrator, and for a role to which it has given all that it can.
+/// Statements that must be denied to the administrator, and to a role to which it has granted everything it can.
 const OUT_OF_REACH: &[&str] = &[
     "SELECT pg_read_file('postgresql.conf')",
     "SELECT pg_ls_dir('.')",
@@ -173,7 +173,8 @@ fn an_administrator_gets_no_code_into_an_extensions_script() {
     check(&server, "admin", &cases);
 }
 
-/// A call with a literal prefers a cast to a domain of the function's name, or an aggregate of `unknown`.
+/// Creates domains and an aggregate named after built-in functions, and then installs the extensions. A call with a
+/// literal argument could resolve to a cast to such a domain, or to an aggregate of `unknown`.
 #[rustfmt::skip]
 const NAMESAKES: &[(&str, &str)] = &[
     ("CREATE AGGREGATE upper(unknown) (sfunc = int8inc_any, stype = int8, initcond = 0); SELECT upper('a')", "A"),

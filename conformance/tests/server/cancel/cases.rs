@@ -1,12 +1,12 @@
-//! Reads the cases in `conformance/cancel`. The head of `endless.txt` describes their form.
+//! Reads the cases in `conformance/cancel`. Their format is described at the top of `endless.txt`.
 
 use redoubt_conformance::project_path;
 
 pub struct Case {
     pub name: String,
-    /// The variant of `NodeKind` that the case is for.
+    /// The `NodeKind` variant that the case tests.
     pub node: Option<String>,
-    /// What EXPLAIN has to show.
+    /// Text that the EXPLAIN output must contain.
     pub shown: Option<String>,
     /// SET statements.
     pub settings: String,
@@ -16,11 +16,11 @@ pub struct Case {
 }
 
 pub enum Work {
-    /// A query for every consumer.
+    /// A query that runs under every consumer.
     Query(String),
-    /// A statement that runs as it is.
+    /// A statement that runs unchanged.
     Statement(String),
-    /// A query that returns the text of such a statement.
+    /// A query that returns the text of the statement to run.
     MadeBy(String),
 }
 

@@ -1,4 +1,5 @@
-//! The server of the cancel sweep. Statements are judged by its processor time, so a crowded machine changes no result.
+//! The server under test in the cancel sweep. Limits apply to its CPU time, so results do not depend on the machine's
+//! load.
 
 use crate::sweep::subject::{SETTINGS, first_error, processor_time};
 use redoubt_conformance::raw_client::{Message, RawClient, message, startup};
@@ -9,15 +10,15 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// A statement that goes on for so much processor time has not noticed that it was told to stop.
+/// The CPU time after which a statement is considered to have ignored a stop request.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
-/// A statement that takes so much processor time is not going to answer.
+/// The CPU time after which a statement is considered endless.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// A statement that takes so long by the clock is stuck in a wait.
+/// The wall-clock time after which a statement is considered stuck in a wait.
 const WAIT_LIMIT: Duration = Duration::from_secs(100);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// A way to end a statement.
+/// A way to stop a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     Cancel,
@@ -39,17 +40,17 @@ impl Stop {
 
 pub struct Subject {
     server: Server,
-    /// A session that stops the others.
+    /// The session that cancels or terminates the other sessions.
     control: RawClient,
     name: String,
     starts: u32,
 }
 
-/// A statement under way. A thread reads its answer, so that the server never waits for the client.
+/// A running statement. A thread reads its response, so that the server never blocks on the client.
 struct Running {
     client: RawClient,
     pid: String,
-    /// The last row and the error of the answer, once it is complete.
+    /// Receives the last row and the error once the response is complete.
     end: Receiver<Vec<Message>>,
 }
 
@@ -67,20 +68,20 @@ impl Subject {
         Subject { server, control, name, starts }
     }
 
-    /// Replaces the server, whose statement may still be running.
+    /// Replaces the server with a new one, because its statement may still be running.
     fn start_again(&mut self) {
         let (name, starts) = (self.name.clone(), self.starts + 1);
         *self = Subject::start_in(scratch_dir(&format!("{name}-{starts}")).join("data"), name, starts);
     }
 
-    /// The first column of a query, a line for each row.
+    /// Returns the first column of a query's result, with one line per row.
     pub fn value_of(&self, query: &str) -> String {
         let answer = RawClient::session(self.server.port).query(query);
         assert_eq!(first_error(&answer), None, "{query}");
         first_column(&answer)
     }
 
-    /// The first value of a statement's last row.
+    /// Runs a statement to completion, and returns the first value of its last row.
     pub fn answer(&mut self, before: &str, statement: &str) -> Result<String, String> {
         let running = self.send(before, statement)?;
         let Some(answer) = self.wait(&running, ANSWER_WITHIN, WAIT_LIMIT) else {
@@ -90,7 +91,8 @@ impl Subject {
         first_error(&answer).map_or_else(|| Ok(first_column(&answer)), Err)
     }
 
-    /// Runs a statement for `delay` and stops it. Returns the processor time that the server takes from then on.
+    /// Runs a statement for `delay` and then stops it. Returns the CPU time that the server uses after the stop
+    /// request.
     pub fn stop(
         &mut self,
         before: &str,
@@ -145,7 +147,7 @@ impl Subject {
         Ok(Running { client, pid, end })
     }
 
-    /// Waits for the end of a statement, for at most so much processor time and so long by the clock.
+    /// Waits for a statement to finish, for at most `time` of CPU time and `by_clock` of wall-clock time.
     fn wait(&self, running: &Running, time: Duration, by_clock: Duration) -> Option<Vec<Message>> {
         let (started, time_before) = (Instant::now(), self.time());
         loop {
@@ -162,7 +164,7 @@ impl Subject {
     }
 }
 
-/// Reads up to ReadyForQuery or the end of the connection. Keeps the last row and the last error.
+/// Reads until ReadyForQuery or the end of the connection, and returns the last row and the last error.
 fn read_to_end(socket: TcpStream) -> Vec<Message> {
     let mut reader = BufReader::with_capacity(1 << 16, socket);
     let (mut row, mut error, mut head, mut body) = (None, None, [0; 5], Vec::new());

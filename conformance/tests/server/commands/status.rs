@@ -1,4 +1,4 @@
-//! The status says what is so: of damage, of processes that hang, of options and settings.
+//! Tests that `redoubt status` correctly reports damage, hung processes, options and settings.
 
 use super::Shell;
 use redoubt_conformance::members::{self, Member};
@@ -39,7 +39,7 @@ fn a_lost_page_is_reported_until_it_is_resolved() {
     }
 
     let server = shell.start("data", &options);
-    // Also an error that a function has caught.
+    // The error is reported even if a function catches it.
     server.psql("DO $$BEGIN PERFORM sum(length(t::text)) FROM t; EXCEPTION WHEN data_corrupted THEN END$$");
     assert!(shell.wait_for("redoubt status", "data are damaged: every copy of page").starts_with("degraded"));
     assert!(metrics(port, ["redoubt_unresolved_damage"]).expect("metrics")[0] > 0.0);
@@ -129,14 +129,15 @@ fn commands_return_when_the_router_hangs() {
     shell.check(&format!("kill -CONT {}", server.pid()), 0, "");
     shell.wait_for("redoubt status", "healthy");
 
-    // A request that may take any time ends too.
+    // Even a request without a time limit returns when the writer hangs.
     members::signal(&server.dir, "writer", "-STOP");
     let (code, said) = shell.run("redoubt backup");
     members::signal(&server.dir, "writer", "-CONT");
     assert!(code == Some(1) && said.contains("does not answer"), "{said}");
 }
 
-/// Runs the commands with each of `writers` in turn. Then a stop must be clean, which the promotion of a standby proves.
+/// Fails over to each of `writers` in turn and runs the commands. Then checks that `stop` shuts down cleanly, by
+/// promoting a standby.
 fn stop_after_failovers(writers: &[u16], stop: impl FnOnce(&Shell, Server)) {
     let shell = Shell::new();
     let server = shell.start("data", ROUTED);
@@ -161,7 +162,7 @@ fn commands_work_with_each_instance_as_the_writer() {
     stop_after_failovers(&[2, 1, 3], |shell, _server| drop(shell.check("redoubt stop", 0, "server stopped")));
 }
 
-/// Commands that read the archive or the catalogs, and those that start members again.
+/// Covers the commands that read the archive or the catalogs, and those that restart members.
 #[test]
 fn maintenance_works_with_each_instance_as_the_writer() {
     let shell = Shell::new();

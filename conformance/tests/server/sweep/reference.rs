@@ -1,4 +1,4 @@
-//! PostgreSQL with PostGIS, to tell a slow function from a large job.
+//! A reference PostgreSQL server with PostGIS, used to distinguish a slow implementation from inherently large work.
 
 use super::subject::{Subject, first_error, has_answer, log_in, processor_time};
 use super::{CANCELS, SIZES};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 pub struct Reference {
     server: Target,
-    /// The numbers of the tables with arguments that it has.
+    /// The numbers of the argument tables that this server already has.
     tables: BTreeSet<String>,
 }
 
@@ -29,7 +29,7 @@ impl Reference {
         Reference { server, tables: BTreeSet::new() }
     }
 
-    /// The processor time of a statement, if it succeeds before the first cancel would come.
+    /// Returns the CPU time of a statement, if it succeeds before the first cancel delay.
     pub fn time(&mut self, statement: &str, subject: &Subject) -> Option<Duration> {
         for number in statement.split("FROM sweep.t").skip(1).filter_map(|rest| rest.split(' ').next()) {
             if self.tables.insert(number.into()) {
@@ -40,7 +40,7 @@ impl Reference {
                     "CREATE TABLE sweep.t{number} AS SELECT n, {value} AS v FROM abs({}) n",
                     SIZES[1]
                 );
-                // It lacks some types, and refuses some values.
+                // PostgreSQL lacks some of the types, and rejects some of the values.
                 self.server.sql("postgres", &table).ok()?;
             }
         }
@@ -54,7 +54,8 @@ impl Reference {
         while !has_answer(&socket) {
             let time = processor_time(pid);
             if time >= 2 * CANCELS[0] {
-                // Many of its functions ignore a cancel. This signal ends the backend as a crash does.
+                // Many functions of the reference server ignore a cancel. This signal terminates the backend like a
+                // crash.
                 signal("-QUIT");
                 client.until_closed();
                 self.wait_for_recovery();

@@ -1,4 +1,4 @@
-//! The server of the sweep, and what one statement does to it.
+//! The server under test in the function sweep, and the measurement of each statement's resource use.
 
 use redoubt_conformance::raw_client::{Message, RawClient, message, startup};
 use redoubt_conformance::{Server, unused_port};
@@ -8,29 +8,29 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// What the limit leaves to statements.
+/// The memory that the limit leaves available to statements.
 const ROOM_KB: u64 = 32 << 10;
-/// What a call may take beyond the limit; at 40 n, for each large argument.
+/// How far a call may exceed the memory limit. At 40 n, this is allowed for each large argument.
 const OVERSHOOT_KB: u64 = 32 << 10;
-/// Beyond the limit by this much, allocations fail.
+/// Allocations fail once the server exceeds the memory limit by this much.
 const HARD_CAP_KB: u64 = 2 << 20;
-/// A statement that only waits is cancelled after so many times the processor time that it may take.
+/// A statement that waits without using the CPU is cancelled after this multiple of its allowed CPU time.
 const WAIT_FACTOR: u32 = 20;
-/// The processor time that it may take after a cancel.
+/// The CPU time that a statement may use after a cancel.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 pub const SETTINGS: [&str; 4] =
     ["--copies=1", "-cshared_buffers=16MB", "-credoubt.file_cache_size=0", "-cwal_consistency_checking="];
 
-/// How a statement went that has no fault.
+/// The measurements of a statement that passed all checks.
 pub struct Run {
-    /// Processor time.
+    /// The CPU time used.
     pub time: Duration,
     pub growth_kb: u64,
     pub is_cancelled: bool,
     pub is_out_of_memory: bool,
 }
 
-/// A server under a limit, and a session of a role without privileges.
+/// A server with a memory limit, and a session of an unprivileged role.
 pub struct Subject {
     pub server: Server,
     limit_kb: u64,
@@ -51,7 +51,7 @@ impl Subject {
         let limit = format!("-credoubt.memory_limit={limit_kb}");
         let port = unused_port();
         let mut command = Server::command(&dir, port, &[&SETTINGS[..], &[&limit]].concat());
-        // Otherwise what one statement has freed hides the growth of the next.
+        // Return freed memory immediately. Otherwise memory freed by one statement would hide the growth of the next.
         command.env("_RJEM_MALLOC_CONF", "dirty_decay_ms:0");
         let server = Server::start_by(command, &dir, port);
         let socket = TcpStream::connect(("127.0.0.1", server.port)).expect("the server listens");
@@ -71,7 +71,7 @@ impl Subject {
         Subject::start(dir, self.limit_kb)
     }
 
-    /// `statement USING value` binds the binary form of the value.
+    /// Builds the protocol messages for a statement. `statement USING value` binds the value in binary format.
     fn request(&mut self, statement: &str) -> Vec<u8> {
         let Some((statement, value)) = statement.split_once(" USING ") else {
             return message(b'Q', format!("BEGIN; {statement}\0").as_bytes());
@@ -84,7 +84,7 @@ impl Subject {
         [parse, message(b'B', &bind.concat()), message(b'E', &[0; 5]), message(b'S', b"")].concat()
     }
 
-    /// The error is a fault.
+    /// Runs a statement and measures it. An error means that the server failed a check.
     pub fn run(&mut self, statement: &str, cancel_after: Duration) -> Result<Run, String> {
         let request = self.request(statement);
         let (resident_kb, held) = (self.status_kb("RssAnon"), self.held_resources());
@@ -118,7 +118,7 @@ impl Subject {
         if let Some(error) = first_error(&answer).filter(|error| is_fault(error)) {
             return Err(error.chars().take(200).collect());
         }
-        // A cancel that came late may meet the first.
+        // A late cancel may hit the first ROLLBACK.
         while first_error(&self.client.query("ROLLBACK")).is_some() {}
         let peak_kb =
             self.status_kb("VmHWM").saturating_sub(self.status_kb("RssFile") + self.status_kb("RssShmem"));
@@ -137,7 +137,8 @@ impl Subject {
         })
     }
 
-    /// Sockets and temporary files, and threads that are not a pool's or the server's own.
+    /// Returns the number of sockets and temporary files, and the number of threads other than the server's permanent
+    /// and pooled ones.
     fn held_resources(&self) -> [usize; 2] {
         let entries = |name| fs::read_dir(self.process_file(name)).into_iter().flatten().flatten();
         let is_statements = |target: &PathBuf| {
@@ -167,7 +168,7 @@ impl Subject {
         format!("/proc/{}/{name}", self.server.pid()).into()
     }
 
-    /// Zero for a server that has ended.
+    /// Returns a field of `/proc/PID/status`, or zero if the server has exited.
     fn status_kb(&self, field: &str) -> u64 {
         let status = fs::read_to_string(self.process_file("status")).unwrap_or_default();
         let value =
@@ -176,7 +177,7 @@ impl Subject {
     }
 }
 
-/// As the role without privileges.
+/// Logs in as the unprivileged role.
 pub fn log_in(socket: &TcpStream) -> RawClient {
     let mut client = RawClient::over(socket.try_clone().expect("a second handle"));
     client.send_bytes(&startup(b"user\0sweeper\0database\0postgres\0\0"));
@@ -184,7 +185,8 @@ pub fn log_in(socket: &TcpStream) -> RawClient {
     client
 }
 
-/// Waits a moment for the answer. It comes in one piece: the statements have one row, and notices are off.
+/// Waits briefly, and returns whether the response has arrived. It arrives in one piece, because the statements return
+/// one row and notices are off.
 pub fn has_answer(socket: &TcpStream) -> bool {
     let usual = socket.read_timeout().expect("a timeout");
     socket.set_read_timeout(Some(Duration::from_millis(20))).expect("a timeout");
@@ -193,7 +195,7 @@ pub fn has_answer(socket: &TcpStream) -> bool {
     !peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
 }
 
-/// Of a whole process, in steps of 10 ms.
+/// Returns the CPU time of a whole process, with a resolution of 10 ms.
 pub fn processor_time(pid: u32) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let fields = stat.rsplit_once(") ").unwrap_or_default().1.split(' ');
@@ -206,7 +208,7 @@ pub fn first_error(answer: &[Message]) -> Option<String> {
     answer.iter().find(|message| message.kind == b'E').map(Message::error)
 }
 
-/// A panic, or a statement that does not reach its function.
+/// Whether an error indicates a panic, or a statement that failed before calling its function.
 fn is_fault(error: &str) -> bool {
     error.contains("panic")
         || error.starts_with("42725")

@@ -1,4 +1,5 @@
-//! Objects of the archive whose content or name is damaged under a true checksum. A restore succeeds or says why not.
+//! Fuzzes archive objects by corrupting their content or name while keeping the checksum valid. A restore must succeed
+//! or report an error.
 
 use super::Fuzzer;
 use redoubt_conformance::{Server, redoubt_binary, scratch_dir, unused_port};
@@ -8,7 +9,7 @@ use std::process::Command;
 
 const MAGIC: &[u8] = b"RdArch\x01\x00";
 const HEADER_BYTES: usize = 12;
-/// Their folders, and whether their content is binary.
+/// The folder of each kind of object, and whether its content is binary.
 const KINDS: [(&str, bool); 5] =
     [("log", true), ("images", true), ("bases", false), ("files", false), ("points", false)];
 
@@ -46,7 +47,7 @@ fn objects_of_the_archive() {
     fs::remove_dir_all(home).expect("removed");
 }
 
-/// The folder of a stopped server's archive, with a base backup, some log and a restore point.
+/// Creates an archive with a base backup, some log and a restore point, stops its server, and returns its folder.
 fn archive(dir: &Path) -> PathBuf {
     let server = Server::start_with(dir, unused_port(), &["-carchive_mode=on"]);
     let ctl = |words: &[&str]| {
@@ -63,7 +64,7 @@ fn archive(dir: &Path) -> PathBuf {
     list["location"].as_str().expect("a path").into()
 }
 
-/// With another number in one field.
+/// Returns the object name with a different number in one field.
 fn renamed(fuzzer: &mut Fuzzer, name: &str) -> String {
     let (kind, rest) = name.split_once('/').expect("a folder");
     let mut fields = Vec::from_iter(rest.split('-').map(String::from));
@@ -79,7 +80,8 @@ fn packed(name: &str, content: &[u8]) -> Vec<u8> {
     [MAGIC, &checksum.to_le_bytes(), &frame].concat()
 }
 
-/// Whether it succeeds. It is an error to panic, to run out of memory or not to end.
+/// Runs a restore and returns whether it succeeded. Returns an error if it panics, runs out of memory or does not
+/// finish.
 fn restore(folder: &Path, to: &Path) -> Result<bool, String> {
     let mut command = Command::new("prlimit");
     command.args(["--data=2000000000", "--cpu=60"]).arg(redoubt_binary());

@@ -1,4 +1,4 @@
-//! A directory server whose answers are damaged. The login succeeds or is refused.
+//! Fuzzes the responses of an LDAP server. The login must either succeed or be rejected.
 
 use super::{Fuzzer, ROUNDS};
 use redoubt_conformance::raw_client::{RawClient, startup};
@@ -18,7 +18,7 @@ fn answers_of_a_directory() {
         let port = fuzzer.server.port;
         assert_eq!(log_in(port, &directory, &answers(&mut |content| content)), Ok(()));
         for _ in 0..5 * ROUNDS {
-            // One element is damaged, and those around it keep true lengths.
+            // Corrupt one element, while the enclosing elements keep correct lengths.
             let (chosen, mut numbers) = (fuzzer.below(ELEMENTS), 0..);
             let bytes = answers(&mut |element| match numbers.next() == Some(chosen) {
                 true => fuzzer.mutate_bytes(&element),
@@ -33,10 +33,11 @@ fn answers_of_a_directory() {
     });
 }
 
-/// How many [`answers`] has.
+/// The number of elements in the output of [`responses`].
 const ELEMENTS: usize = 37;
 
-/// To an anonymous bind, a search and the user's bind (RFC 4511). Each element passes through `change`.
+/// Encodes the responses to an anonymous bind, a search and the user's bind (RFC 4511). Each element is passed through
+/// `change`.
 fn answers(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
     let mut count = 0;
     let mut element = |tag: u8, content: &[u8]| {
@@ -54,7 +55,7 @@ fn answers(change: &mut dyn FnMut(Vec<u8>) -> Vec<u8>) -> Vec<u8> {
     let entry = [element(4, b"uid=ann,o=shop"), element(0x30, &attribute)].concat();
     let (entry, elsewhere) = (element(0x64, &entry), element(4, b"ldap:///o=other"));
     let reference = element(0x73, &elsewhere);
-    // Paged results, with no more to come.
+    // The paged results control, indicating that no more pages follow.
     let page = [element(2, &[0]), element(4, b"")].concat();
     let page = element(0x30, &page);
     let control = [element(4, b"1.2.840.113556.1.4.319"), element(4, &page)].concat();

@@ -1,4 +1,4 @@
-//! PostGIS's readers. What one accepts is given to each writer.
+//! Fuzzes the PostGIS input functions. Each accepted value is passed to every output function.
 
 use super::{Fuzzer, with_parameter};
 
@@ -26,11 +26,11 @@ const SET_UP: &str = "
     CREATE OR REPLACE FUNCTION by_modifier(text) RETURNS geometry
         RETURN ST_Point(length(geometry_typmod_out(geometry_typmod_in($1::cstring[]))::text), 0)";
 
-/// A writer of a binary form, and a reader of it.
+/// Pairs of expressions that write a binary format and read it back.
 const BINARY_FORMS: [(&str, &str); 4] = [
     ("ST_AsEWKB(g)", "$1::geometry"),
     ("ST_AsBinary(g, 'XDR')", "ST_GeomFromWKB($1)"),
-    // It takes shapes that the others refuse.
+    // This reader accepts shapes that the others reject.
     ("ST_AsEWKB(g)", "encode($1, 'hex')::geometry"),
     ("ST_AsTWKB(ST_ForceSFS(g), 2, 1, 1, true, true)", "ST_GeomFromTWKB($1)"),
 ];
@@ -39,7 +39,7 @@ const BINARY_FORMS: [(&str, &str); 4] = [
 fn forms_of_geometry() {
     Fuzzer::run("fuzz-postgis", |fuzzer| {
         fuzzer.server.psql(SET_UP);
-        // PostGIS refuses input under XX000. A panic shows in the log.
+        // PostGIS rejects input with SQLSTATE XX000, so a panic is detected from the log instead.
         fuzzer.is_internal = |error| error.starts_with("XX") && !error.starts_with("XX000");
         for line in include_str!("../../../fuzz/postgis.txt").lines() {
             let (reader, sample) = line.split_once(' ').expect("a function or a type, and its input");

@@ -1,4 +1,4 @@
-//! Audit entries.
+//! Tests the log entries of `pgaudit`.
 
 use super::{assert_same_lines, output_of, postgres, redoubt};
 use redoubt_conformance::raw_client::RawClient;
@@ -101,7 +101,7 @@ fn its_settings_are_placeholders_until_it_is_preloaded() {
     let script = r#"\connect -reuse-previous=on "user=app options=-cpgaudit.role=me"
         SET pgaudit.log = 'mine'; SELECT quiet(), current_setting('pgaudit.log'), current_setting('pgaudit.role');"#;
     assert_eq!(output_of(server.port, script), "none|mine|me\n");
-    // This would hold later too.
+    // A stored setting would still apply once pgaudit is preloaded, so it is denied.
     let stored = server.try_psql("SET ROLE app; ALTER ROLE app SET pgaudit.log = 'none'");
     assert!(stored.unwrap_err().contains("permission denied"));
 

@@ -1,4 +1,4 @@
-//! Random changes, decoded under random options.
+//! Tests `wal2json` by decoding random changes with random options.
 
 use super::{assert_same_lines, output_of, postgres, redoubt};
 use redoubt_conformance::raw_client::{RawClient, startup};
@@ -66,7 +66,8 @@ const MISTAKES: &[&str] = &[
     "'include-pk', 'x'",
     "'x', 'y'",
 ];
-/// Transaction IDs, commit times, positions and the OIDs of users' types.
+/// A pattern for the values that differ between servers: transaction IDs, commit times, LSNs and the OIDs of
+/// user-defined types.
 const VARYING: &str =
     r#"(?<="xid": ?)\d+|(?<="timestamp": ?")[-\d :.+]+|(?<=lsn": ?")[\dA-F]+/[\dA-F]+|\m\d{5}\M"#;
 
@@ -87,7 +88,8 @@ fn random_changes_read_as_with_debians_plugin() {
     }
 }
 
-/// Every transaction inserts a row, for those without changes are not sent here.
+/// Generates a script of random changes. Every transaction inserts a row, because Redoubt does not send empty
+/// transactions.
 fn changes(dice: &mut Dice) -> String {
     let mut script = String::new();
     for (id, (type_name, values)) in TYPES.iter().cycle().take(TYPES.len() * 2).enumerate() {
@@ -134,7 +136,7 @@ fn options(dice: &mut Dice) -> String {
 #[test]
 fn a_replication_client_gets_valid_json_of_a_dropped_table_after_a_crash() {
     let server = redoubt(15);
-    // The session has described the table for another plugin before.
+    // The session has already decoded this table for another plugin.
     let script = r#"CREATE TABLE t (n float8 PRIMARY KEY, v text DEFAULT '"');
         SELECT FROM pg_create_logical_replication_slot('other', 'test_decoding'); INSERT INTO t VALUES (1);
         SELECT FROM pg_create_logical_replication_slot('s', 'wal2json'); INSERT INTO t VALUES ('NaN'); DROP TABLE t;"#;
@@ -192,7 +194,7 @@ DELETE: id[integer]:2 v[text]:'dd
 INSERT: id[integer]:2 v[text]:'e'
 UUU"#;
     assert_same_lines(output_of(redoubt(15).port, script).trim(), expected);
-    // From version 17 on, the first rows of a view are not shown.
+    // From version 17 on, the initial rows of a materialized view are not decoded.
     let refreshed =
         expected.lines().filter(|line| !["\"a\"", "\"b\"", "'a'", "'b'"].iter().any(|v| line.contains(v)));
     assert_same_lines(output_of(redoubt(18).port, script).trim(), &Vec::from_iter(refreshed).join("\n"));

@@ -1,11 +1,12 @@
-//! The same queries on Debian's PostGIS.
+//! Runs the same queries on Redoubt and on Debian's PostGIS, and compares the results.
 
 use redoubt_conformance::{
     Server, Target, copy_with_postgis, say_skipped, scratch_dir, start_postgis, unused_port,
 };
 use std::process::Command;
 
-/// Points, lines and stars with holes, in groups around a pole, the date line and other places, from 100 m to 1,000 km wide.
+/// Points, lines and star polygons with holes, from 100 m to 1,000 km wide, in groups around a pole, the date line and
+/// other places.
 const SHAPES: &str = "
     CREATE EXTENSION postgis;
     CREATE FUNCTION dice(n int) RETURNS float8 LANGUAGE sql RETURN (hashint4(n) & 65535) / 65536.0;
@@ -20,8 +21,9 @@ const SHAPES: &str = "
                     2 * meters * dice(id), 6 * dice(-id)) at";
 const PAIRS: &str = "FROM shapes a JOIN shapes b ON a.place = b.place AND a.id <> b.id";
 
-/// Of each of EPSG's combinations of a method and a datum: one system, and the middle of its area. That of 5520
-/// lies outside the areas of its datum's shifts: PROJ applies none, and we apply the first.
+/// A query that selects one reference system, with the center of its area, for each EPSG combination of projection
+/// method and datum. System 5520 is excluded because its center is outside the areas of its datum's shifts: PROJ then
+/// applies no shift, while Redoubt applies the first.
 const SAMPLES: &str = "
     SELECT '(' || min(p.code) || ',' || ((west_lon + east_lon) / 2) || ',' || ((south_lat + north_lat) / 2) || ')'
     FROM projected_crs p JOIN conversion_table c ON (c.auth_name, c.code) = (conversion_auth_name, conversion_code)
@@ -30,10 +32,10 @@ const SAMPLES: &str = "
     WHERE p.auth_name = 'EPSG' AND NOT p.deprecated AND west_lon < east_lon AND p.code <> 5520
     GROUP BY method_code, geodetic_crs_code";
 
-/// EPSG has several equally accurate shifts for these, and PROJ takes another one.
+/// The systems for which EPSG has several equally accurate datum shifts, and PROJ picks a different one than Redoubt.
 const TIED: [&str; 8] = ["3063|", "3110|", "3912|", "5643|", "5825|", "28600|", "29849|", "29874|"];
 
-/// The rows in which a number differs by more than the tolerance, or anything else differs at all.
+/// Returns the rows in which a number differs by more than the tolerance, or anything else differs at all.
 fn differences(theirs: &str, ours: &str, tolerance: f64) -> Vec<String> {
     let is_near = |(a, b): (&str, &str)| {
         a == b

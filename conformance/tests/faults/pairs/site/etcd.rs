@@ -1,4 +1,4 @@
-//! An etcd with a member on each machine, which shares that machine's disk, power and network.
+//! An etcd cluster with one member on each machine, which shares that machine's disk, power and network.
 
 use super::{Site, wait_for};
 use crate::network::{MACHINES, address, output};
@@ -17,7 +17,8 @@ pub fn wait_until_serving() {
 }
 
 impl Site {
-    /// Starts the members that do not run. That of a lost machine is replaced as etcd's manual says.
+    /// Starts the etcd members that are not running. The member of a lost machine is replaced as etcd's manual
+    /// describes.
     pub fn start_etcd(&mut self) {
         self.signal_etcd("CONT", &MACHINES);
         let lost = self.lost_etcd.take();
@@ -33,7 +34,7 @@ impl Site {
                 }
                 ask("add", json!({ "peerURLs": urls }))
             });
-            // It ends at once if the member that it asks does not know it yet.
+            // The new member exits immediately if the member that it contacts has not learned of it yet.
             for other in MACHINES.into_iter().filter(|at| *at != machine) {
                 wait_for("etcd's members agree", || {
                     let lists = [other, machine % 3 + 1].map(|at| ask(at, "list", &json!({})));
@@ -56,7 +57,7 @@ impl Site {
         }
     }
 
-    /// Copies all members' directories as of one moment.
+    /// Copies all members' directories at a single point in time.
     pub fn back_up_etcd(&self) {
         self.signal_etcd("STOP", &MACHINES);
         let threads =
@@ -68,7 +69,7 @@ impl Site {
         self.signal_etcd("CONT", &MACHINES);
     }
 
-    /// All members start again, empty or from the backup.
+    /// Restarts all members, either empty or from the backup.
     pub fn reset_etcd(&mut self, is_restored: bool) {
         self.kill_etcd(&MACHINES);
         let restore = if is_restored { "cp -a etcd.backup/$m/etcd $m;" } else { "" };
