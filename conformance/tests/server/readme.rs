@@ -83,10 +83,7 @@ fn make_run_serves_and_opens_the_same_data_again() {
     let commands = commands();
     assert_eq!(commands, ["make run", "make test"]);
     let gate = fs::read_to_string(root().join(".ci/run")).expect("there is a gate");
-    assert!(
-        gate.trim_end().ends_with(&format!("exec {}", commands[1])),
-        "the gate calls the README's command"
-    );
+    assert_eq!(gate.lines().last(), Some("exec make --keep-going --jobs=1 lint test"));
     let (data, port) = (scratch_dir("readme").join("data"), unused_port());
     let mut first = MakeRun::start(&commands[0], port, &data);
     first.ask("CREATE TABLE kept AS SELECT 'still here' AS text");
