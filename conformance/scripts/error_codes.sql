@@ -1,7 +1,7 @@
 -- Clients tell errors apart by their SQLSTATE, which the other scripts do not show.
 \set VERBOSITY sqlstate
 CREATE TYPE name_pair AS (first text, last text);
-CREATE TABLE coded (a int, twice int GENERATED ALWAYS AS (a * 2) STORED, who name_pair, c text COLLATE "C", p text COLLATE "POSIX");
+CREATE TABLE coded (a int, twice int GENERATED ALWAYS AS (a * 2) STORED, who name_pair, c text COLLATE "C", p text COLLATE "de-x-icu");
 CREATE VIEW coded_view AS SELECT who FROM coded;
 CREATE TABLE coded_parts (a int) PARTITION BY RANGE (a);
 ALTER TABLE coded ALTER a TYPE bigint;

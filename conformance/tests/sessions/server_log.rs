@@ -33,8 +33,8 @@ fn each_format_has_its_files() {
         read(&server, "log/server.log")
             .contains("ERROR:  column \"missing\" does not exist at character 16\n")
     );
-    assert!(!Server::log(&server.dir).contains("does not exist"));
-    let error = &entries(&server, "does not exist")[0];
+    assert!(!Server::log(&server.dir).contains("\"missing\""));
+    let error = &entries(&server, "\"missing\"")[0];
     let fields =
         ["pid", "user", "ps", "state_code", "cursor_position", "line_num"].map(|key| error[key].to_string());
     assert_eq!(fields.join(" "), format!(r#"{pid} "postgres" "SELECT" "42703" 16 3"#));

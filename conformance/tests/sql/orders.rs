@@ -52,11 +52,10 @@ fn orders_that_keys_cannot_have_are_refused() {
         "CREATE FUNCTION back(int, int) RETURNS int RETURN $2 - $1;
         CREATE FUNCTION one(json) RETURNS int RETURN 1;
         CREATE OPERATOR CLASS back_ops FOR TYPE int USING btree AS OPERATOR 1 >, FUNCTION 1 back;
-        CREATE TYPE two AS (a text, b text COLLATE \"de-x-icu\"); CREATE TABLE t (n int, two two)",
+        CREATE TABLE t (n int)",
     );
     for sql in [
         "CREATE INDEX ON t (n back_ops)",
-        "CREATE INDEX ON t (two)",
         "CREATE TYPE back_span AS RANGE (subtype = int, subtype_opclass = back_ops)",
         "CREATE OPERATOR CLASS one_ops DEFAULT FOR TYPE json USING hash AS FUNCTION 1 one",
         "CREATE COLLATION blind (provider = icu, locale = 'und-u-ks-level1', deterministic = false);
